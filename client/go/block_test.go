@@ -44,6 +44,7 @@ func TestLockContextHasDeadlineOfBlock(t *testing.T) {
 		caller := timeoutContext(t, 10*time.Second)
 		err := c.WithLock(caller, "x", func(_ context.Context, l *client.Lock) error {
 			err := errOf(c.Lock(l.Context(), "busy", client.MaxWait(time.Minute)))
+			synctest.Wait() // the two contexts have separate timers
 			wantMatch(t, caller.Err(), context.DeadlineExceeded)
 			wantMatch(t, l.Err(), nil)
 			return err

@@ -29,7 +29,7 @@ from lockd._revocations import SPARE_CAPACITY, Revocations
 from lockd._session_state import SessionState
 from lockd._transport import Transport
 from lockd.errors import Rejected
-from tests.support import NODE, TIMEOUT, ClientTest, simulate_suspend, wait_until
+from tests.support import NODE, TIMEOUT, ClientTest, is_queued, simulate_suspend, wait_until
 
 AFTER_MAIN = """
 import socket, sys, threading, lockd
@@ -279,7 +279,7 @@ class FaultsTest(ClientTest):
         worker = self.client._worker
         with self.other.lock(self.name), mock.patch.object(SessionState, "send_close", send_close):
             waiter = ThreadPoolExecutor().submit(self.client.lock, self.name, shared=True)
-            wait_until(lambda: worker.engine.current_session)
+            wait_until(lambda: is_queued(self.client))
             session = worker.engine.current_session
             assert session
             worker.call_soon(lambda: session.end("lost"))
