@@ -196,9 +196,11 @@ class Grant:
         """Like error, but faster. The result must not be raised or passed to the application."""
         if self._pid != os.getpid():
             return Lost("the hold belongs to the parent of this forked process")
-        if not self._expiry and (self.grace or self.limit or not self.deadline.remaining()) and not self.ended.done():
+        if self.ended.done():
+            return self.ended.result()
+        if not self._expiry and (self.grace or self.limit or not self.deadline.remaining()):
             self._note_expiry()
-        return self.ended.result() if self.ended.done() else self._expiry
+        return self._expiry
 
     def _note_expiry(self) -> None:
         if expiry := self.find_expiry():
@@ -220,6 +222,10 @@ class Grant:
     def is_running(self) -> bool:
         """Return whether a with block or an iteration is working under the hold."""
         return self.is_used_by_another(None)
+
+    def is_in_use(self) -> bool:
+        """Return whether work may be running under the hold, even if that has ended."""
+        return self.is_running() or not self.relinquished or self.kept_until_death
 
     def users(self) -> list[Caller]:
         """Return the callers that run a with block or an iteration under the hold."""
@@ -309,5 +315,4 @@ def earliest_due(own: int, holds: Sequence[Grant]) -> int:
 
 def holds_in_use(grants: Set[Grant]) -> set[Grant]:
     """Return the grants under which work may be running, and their ancestors."""
-    busy = [grant for grant in grants if grant.is_running() or not grant.relinquished or grant.kept_until_death]
-    return {held for grant in busy for held in (grant, *grant.ancestors) if held in grants}
+    return {held for grant in filter(Grant.is_in_use, grants) for held in (grant, *grant.ancestors) if held in grants}

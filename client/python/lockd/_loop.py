@@ -53,6 +53,8 @@ class _Pipe:
 class Loop(NativeLoop):
     """The event loop of a client's thread."""
 
+    time = staticmethod(_clock.monotonic)
+
     def __init__(self, timers: Timers) -> None:
         self.timers = timers
         self._inbox: collections.deque[tuple[Callable[[], object], contextvars.Context]] = collections.deque()
@@ -60,9 +62,6 @@ class Loop(NativeLoop):
         self._wakeup: _Pipe | None = _Pipe()
         self.add_reader(self._wakeup.reader.fileno(), self._read_inbox)
         self.set_debug(False)  # debug mode calls the application's log handlers
-
-    def time(self) -> float:
-        return _clock.monotonic()
 
     def close(self) -> None:
         super().close()

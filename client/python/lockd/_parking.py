@@ -82,10 +82,10 @@ def _final_releases(grants: Iterable[Grant], abnormal: bool) -> list[tuple[Grant
     releases = []
     for levels in holds.values():
         # All levels report the same, because any of the releases can be the one that ends the hold.
-        unfinished = [grant for grant in levels if grant.is_running() or not grant.relinquished]
+        unfinished = [grant for grant in levels if grant.is_in_use()]
         outermost = min(unfinished or levels, key=lambda grant: len(grant.ancestors))
         report = Report(outermost.report.result)
-        if any(abnormal or grant.is_running() for grant in unfinished):
+        if any(abnormal or grant.is_running() or grant.kept_until_death for grant in unfinished):
             report.explicit = outermost.report.explicit or Result("interrupted")
         report.hold_span, report.unused = outermost.report.hold_span, outermost.report.unused
         if unfinished or outermost.was_taken_away():

@@ -215,6 +215,7 @@ class SessionState:
     def accept(self, command: Acquire, reply: Reply) -> Grant:
         """Return the grant of an Acquire's final Reply, or raise Rejected."""
         request = command.request
+        self.warnings.new_waits.pop(request.place, None)
         self.pacer.acknowledge(command, wait_ended=request.wait != 0)
         if reply.outcome.code != wire.GRANTED:
             check_outcome(", ".join(request.names), reply)

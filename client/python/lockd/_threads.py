@@ -25,7 +25,7 @@ from . import _clock, _green
 T = TypeVar("T")
 
 # In seconds. The main thread can miss Ctrl-C or a fork in a signal handler while it sleeps. Other
-# callers do not poll, because thousands of them can be waiting.
+# callers wake only once, because thousands of them can be waiting.
 _MAX_MAIN_SLEEP, _MAX_SLEEP = 1.0, 86400.0
 _UNTIL_EXIT = 86400  # seconds; unlike a bare future, a timer keeps its task from being collected
 
@@ -147,7 +147,7 @@ def _sleep_until_done(
 ) -> None:
     pid, remaining = os.getpid(), math.inf if timeout is None else timeout
     end = _clock.monotonic() + remaining
-    max_sleep = _MAX_MAIN_SLEEP if _green.is_main_thread() and _green.current_greenlet() is None else _MAX_SLEEP
+    max_sleep = _MAX_MAIN_SLEEP
     try:
         future.add_done_callback(wake)
         while remaining > 0 and not future._outcome:
@@ -155,6 +155,8 @@ def _sleep_until_done(
             if future._outcome or os.getpid() != pid:
                 return
             remaining = end - _clock.monotonic()
+            if not _green.is_main_thread() or _green.current_greenlet() is not None:
+                max_sleep = _MAX_SLEEP
     finally:
         future.remove_done_callback(wake)
 

@@ -45,7 +45,7 @@ from lockd import _threads
 from tests.support import NODE, TIMEOUT, count_waiters
 
 THREADS_ARE_GREEN = PATCHING not in ("partial", "none")
-_threads._MAX_SLEEP = 10 * TIMEOUT  # polling must not hide a lost wake-up
+_threads._MAX_MAIN_SLEEP = 10 * TIMEOUT  # polling must not hide a lost wake-up
 
 
 def join(greenlet: Any) -> Any:

@@ -241,12 +241,15 @@ class ExitTest(ProgramTest):
     def test_signaled_block_keeps_its_lock_and_its_lock_delay(self) -> None:
         self.assert_freed_at_death("""
             os.posix_spawnp("true", ["true"], {})
-            entered = threading.Event()
+            entered, closed = threading.Event(), threading.Event()
+            repeat_request = lockd._parking.prepare_exit
+            lockd._parking.prepare_exit = lambda abnormal: closed.wait() and repeat_request(abnormal)
             def stop(lock):
                 try:
                     lock.release()
                 finally:
                     client.close()
+                    closed.set()
                     time.sleep(600)
             def work():
                 with client.lock(name, delay=60, background_release=True) as lock:
