@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto";
-import { type Deferred, deferred, ignore, onAbort, type Scope, type Signal } from "./abort.js";
+import { type Deferred, deferred, ignore, onAnyAbort, type Scope, type Signal } from "./abort.js";
 import type { Attempt, Context } from "./context.js";
+import { inheritedDeadlines } from "./deadlines.js";
 import type { Duration } from "./duration.js";
 import { abortError, deadlineError, type ErrorKind, hasCode, LockdError, messageOf, wireError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
@@ -235,9 +236,8 @@ export class Acquisition {
       throw new LockdError("unavailable", `${OVERLOAD_MESSAGE} (${MAX_PENDING} requests are pending)`);
     using scope = context.scope(signal, this.#params.wait, (reason) => abortError(reason, this.#timeoutKind));
     const nesting = this.#nesting;
-    nesting.onDeadline = (reason) => scope.abort(deadlineError(reason, this.#timeoutKind));
-    using _deadline = deadline && onAbort(deadline, () => nesting.onDeadline(deadline.reason));
-    using _ = parent && onAbort(parent.signal, () => nesting.onDeadline(parent.signal.reason));
+    const limits = [deadline, parent?.signal, ...inheritedDeadlines()].filter((limit) => limit !== undefined);
+    using _ = limits[0] && onAnyAbort(limits, (reason) => scope.abort(this.#deadlineError(reason)));
     const { draining } = context.lifecycle;
     if (draining.aborted) await this.#abortUnlessNested(scope);
     if (reentrant && nesting.mayBeHeld && !parent) await nesting.adoptCallers();
@@ -245,7 +245,6 @@ export class Acquisition {
     this.#span = context.telemetry.startWait(this.#names, this.#params.mode);
     const granted = context.background(context.withSession(attempt, scope));
     const onDraining = draining.listen(() => this.#wake?.());
-    const onSearch = context.deadlines.exist ? context.deadlines.onSearch(() => this.#wake?.()) : undefined;
     context.pendingAcquisitions++;
     try {
       const untilWoken = this.#interruptible(granted, scope);
@@ -256,7 +255,6 @@ export class Acquisition {
         if (draining.aborted) await this.#abortUnlessNested(scope);
         hold = await untilWoken();
       }
-      nesting.inspect("granted");
       if (hold instanceof BaseHold) hold.setRequest(this.#params, nesting.ancestors, this.#options);
       // A very short lease may have expired on arrival. The caller receives it nevertheless.
       const mustBeHeld = hold instanceof SessionLock || hold.held;
@@ -266,22 +264,20 @@ export class Acquisition {
       if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost", "broken")) throw hold.signal.reason;
       if (hold instanceof SessionLock) {
         hold.markReceived();
-        if (this.#isBlock || this.#isCandidate) hold.setEnclosing(nesting.enclosing);
-        else if (context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
+        const isHandle = !this.#isBlock && !this.#isCandidate;
+        if (isHandle && context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
       }
       return hold;
     } catch (cause) {
       void context.background(granted.then((hold) => this.#discard(hold), ignore));
-      if (hasCode(cause, "not-acquired", "deadlock")) this.#obstacle = nesting.inspect("blocked");
+      if (hasCode(cause, "not-acquired", "deadlock")) this.#obstacle = nesting.inspect(true);
       const error = this.#obstacle ? this.#alreadyHeldError() : cause;
       this.#failed?.abort(error);
       this.#span?.failed(error);
       throw error;
     } finally {
       context.pendingAcquisitions--;
-      nesting[Symbol.dispose]();
       onDraining[Symbol.dispose]();
-      onSearch?.[Symbol.dispose]();
       stopTimer(this.#inspectionTimer);
       stopTimer(this.#warningTimer);
     }
@@ -289,6 +285,12 @@ export class Acquisition {
 
   get #timeoutKind(): ErrorKind {
     return this.#queuedIn?.isConnected && !this.#isEmbargoed ? "busy" : "unavailable";
+  }
+
+  #deadlineError(reason: unknown): unknown {
+    const kind = this.#timeoutKind;
+    const cause = kind === "busy" ? "the lock is in use" : this.#context.unavailable().message;
+    return deadlineError(reason, `${this.#names.join(", ")}: ${cause}`, kind);
   }
 
   /** Returns a function that is like `abortable`, but resolves to undefined at a call of `#wake`. */
@@ -317,7 +319,7 @@ export class Acquisition {
   /** Ends the wait if an enclosing hold prevents the grant. */
   #inspect(scope: Scope): void {
     if (scope.aborted) return;
-    this.#obstacle = this.#nesting.inspect(this.#queuedIn ? "blocked" : "pending");
+    this.#obstacle = this.#nesting.inspect(this.#queuedIn !== undefined);
     if (this.#obstacle) scope.abort(this.#alreadyHeldError());
     else
       this.#scheduleInspection(

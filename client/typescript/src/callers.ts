@@ -6,7 +6,6 @@
 // AsyncLocalStorage is cheap.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { deferred } from "./abort.js";
 import { afterMicrotasks } from "./real-time.js";
 
 const FRAME_PREFIX = "lockd.block.";
@@ -41,23 +40,6 @@ export function surroundingBlocks(): number[] {
   return awaitingFunctions()
     .filter((name) => name.startsWith(FRAME_PREFIX))
     .map((name) => Number(name.slice(FRAME_PREFIX.length)));
-}
-
-/** Returns a promise for the result of a call, and a function that finds the blocks that await it. */
-export function traceable<T>(call: T | Promise<T>): {
-  promise: Promise<T>;
-  findBlocks(report: (ids: number[]) => void): void;
-} {
-  const { promise, resolve, reject } = deferred<T>();
-  const stored = storage && surroundingBlocks();
-  Promise.resolve(call).then(resolve, reject);
-  // A stack trace continues through `resolve`, so the probe has the callers of the promise.
-  const probe = async (report: (ids: number[]) => void): Promise<T> => {
-    await undefined;
-    report(stored ?? surroundingBlocks());
-    return await deferred<T>().promise;
-  };
-  return { promise, findBlocks: (report) => void probe(report).then(resolve) };
 }
 
 /** Returns the names of the functions that await the running one, innermost first, if known. */

@@ -1,11 +1,11 @@
 import { hostname } from "node:os";
-import { abortable, type Deferred, deferred, Scope, type Signal } from "./abort.js";
+import { abortable, type Deferred, deferred, onAnyAbort, Scope, type Signal } from "./abort.js";
 import { BackgroundReleases } from "./background-releases.js";
 import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
-import { Deadlines } from "./deadlines.js";
+import { inheritedDeadlines } from "./deadlines.js";
 import { Dialer } from "./dialer.js";
-import { abortError, deadlineError } from "./errors.js";
+import { abortError, deadlineError, type LockdError } from "./errors.js";
 import { LeaseRegistry } from "./lease-registry.js";
 import { Lifecycle } from "./lifecycle.js";
 import { encode, type Value } from "./msgpack.js";
@@ -28,7 +28,6 @@ export class Context {
   readonly telemetry: Telemetry = new Telemetry();
   readonly leases: LeaseRegistry = new LeaseRegistry();
   readonly releases: BackgroundReleases = new BackgroundReleases();
-  readonly deadlines: Deadlines = new Deadlines();
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly lifecycle: Lifecycle;
@@ -114,18 +113,22 @@ export class Context {
 
   /** Makes the scope abort when the timeout of a call expires. */
   limit(scope: Scope, wait = 0): Scope {
-    const timeOut = () =>
-      scope.abort(this.transport.unavailable(this.#session?.commands.pacer.isSaturated ? OVERLOAD_MESSAGE : ""));
+    const timeOut = () => scope.abort(this.unavailable());
     scope.after(this.config.timeout, () => scope.after(this.dialer.everConnected ? wait : 0, timeOut));
     return scope;
+  }
+
+  /** Returns the error of a call that has received no response in time. */
+  unavailable(): LockdError {
+    return this.transport.unavailable(this.#session?.commands.pacer.isSaturated ? OVERLOAD_MESSAGE : "");
   }
 
   /** Runs a call in a new `scope`, which also aborts at the deadline of a calling block. A closed client refuses it. */
   async call<T>(signal: Signal | undefined, run: (scope: Scope) => Promise<T>): Promise<T> {
     using scope = this.scope(signal);
     if (this.closing.aborted) await this.lifecycle.refuse(scope.reason);
-    if (!this.deadlines.exist) return await run(scope);
-    return await this.deadlines.limit(run(scope), (reason) => scope.abort(deadlineError(reason)));
+    using _ = onAnyAbort(inheritedDeadlines(), (reason) => scope.abort(deadlineError(reason, this.unavailable().message)));
+    return await run(scope);
   }
 
   /**

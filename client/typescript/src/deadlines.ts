@@ -1,69 +1,31 @@
-import type { Scope } from "./abort.js";
-import { traceable } from "./callers.js";
-import { startTimer } from "./real-time.js";
+// Passes the deadline of a block on to the calls that its function makes.
+//
+// Before Node.js 24, AsyncLocalStorage slows all promises from its first use. Only a block with the
+// option `deadline` uses it.
 
-/** How long a block may outlast its deadline before a search for its calls, in milliseconds. */
-const SEARCH_DELAY = 25;
-/** The time between searches for each open call, in milliseconds. It bounds the cost of the stack traces. */
-const DELAY_PER_CALL = 0.5;
+import { AsyncLocalStorage } from "node:async_hooks";
+import { Scope } from "./abort.js";
 
-/**
- * Applies the deadlines of running blocks to the calls that they await. No event reports an `await`,
- * so the open calls inspect their callers for as long as a block is past its deadline.
- */
-export class Deadlines {
-  /** The number of running blocks that have a deadline of their own. */
-  #count = 0;
-  /** The reasons of the deadlines that have passed, by the ID of the block. */
-  readonly #passed = new Map<number, unknown>();
-  readonly #calls = new Set<() => void>();
-  #isSearching = false;
+/** Aborts at the deadline of a block, unless the block has ended and disposed of it. */
+export class BlockDeadline extends Scope {
+  isInForce = true;
 
-  /** Whether a running block has a deadline. */
-  get exist(): boolean {
-    return this.#count > 0;
+  override [Symbol.dispose](): void {
+    super[Symbol.dispose]();
+    this.isInForce = false;
   }
+}
 
-  /** Registers the deadline of a block until the result is disposed. */
-  add(id: number, deadline: Scope, isOwn: boolean): Disposable {
-    this.#count += Number(isOwn);
-    deadline.listen(() => {
-      this.#passed.set(id, deadline.reason);
-      if (!this.#isSearching) this.#searchAfter(SEARCH_DELAY);
-    });
-    return {
-      [Symbol.dispose]: () => {
-        this.#count -= Number(isOwn);
-        this.#passed.delete(id);
-      },
-    };
-  }
+const storage = new AsyncLocalStorage<readonly BlockDeadline[]>();
 
-  /** Calls `inspect` in each search, until the result is disposed. */
-  onSearch(inspect: () => void): Disposable {
-    this.#calls.add(inspect);
-    return { [Symbol.dispose]: () => this.#calls.delete(inspect) };
-  }
+/** Returns those deadlines of the calling blocks, and of `others`, that are still in force. */
+export function inheritedDeadlines(others: readonly BlockDeadline[] = []): readonly BlockDeadline[] {
+  const stored = storage.getStore() ?? [];
+  if (stored.length + others.length === 0) return stored;
+  return [...new Set([...stored, ...others])].filter((deadline) => deadline.isInForce);
+}
 
-  /** Waits for a call, and runs `stop` if a block that awaits the result is past its deadline. */
-  async limit<T>(call: T | Promise<T>, stop: (reason: unknown) => void): Promise<T> {
-    const { promise, findBlocks } = traceable(call);
-    const inspect = () =>
-      findBlocks((ids) => {
-        const id = ids.find((id) => this.#passed.has(id));
-        if (id && this.#calls.delete(inspect)) stop(this.#passed.get(id));
-      });
-    using _ = this.onSearch(inspect);
-    return await promise;
-  }
-
-  #searchAfter(delay: number): void {
-    this.#isSearching = true;
-    startTimer(() => {
-      this.#isSearching = false;
-      if (this.#passed.size === 0) return;
-      for (const inspect of this.#calls) inspect();
-      this.#searchAfter(SEARCH_DELAY + DELAY_PER_CALL * this.#calls.size);
-    }, delay).unref();
-  }
+/** Runs `work` so that its calls inherit the deadlines. */
+export function runWithDeadlines<T>(deadlines: readonly BlockDeadline[], work: () => T): T {
+  return deadlines.length > 0 ? storage.run(deadlines, work) : work();
 }

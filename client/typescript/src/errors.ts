@@ -115,9 +115,9 @@ export function abortError(reason: unknown, kind: ErrorKind = "unavailable"): un
 }
 
 /** Is like `abortError` for a deadline. A timeout is copied, because the work may fail with the same reason. */
-export function deadlineError(reason: unknown, kind: ErrorKind = "unavailable"): unknown {
+export function deadlineError(reason: unknown, detail: string, kind: ErrorKind = "unavailable"): unknown {
   if (!isTimeout(reason)) return reason;
-  return Object.assign(new DOMException(reason.message, reason.name), { kind, cause: reason });
+  return Object.assign(new DOMException(`the deadline has passed: ${detail}`, reason.name), { kind, cause: reason });
 }
 
 function isTimeout(reason: unknown): reason is DOMException {

@@ -2,6 +2,7 @@ import { setMaxListeners } from "node:events";
 import { abortable, ignore, onAbort, Scope, type Signal } from "./abort.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
+import { inheritedDeadlines } from "./deadlines.js";
 import { abortError, hasCode, LockdError, messageOf } from "./errors.js";
 import { checkOptions } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
@@ -154,6 +155,10 @@ export abstract class BaseHold implements Hold {
     return [this, ...this.#ancestors].filter((hold) => hold.held);
   }
 
+  protected get ancestors(): readonly BaseHold[] {
+    return this.#ancestors;
+  }
+
   /** Records the request that acquired the hold. */
   setRequest(claim: Claim, ancestors: readonly BaseHold[], { signal, deadline }: Limits): void {
     this.#claim = claim;
@@ -259,12 +264,9 @@ export abstract class BaseHold implements Hold {
     void context.background(sent);
     using scope = survivesClose ? context.limit(new Scope(signal, undefined, abortError)) : context.scope(signal);
     if (scope.aborted) await context.lifecycle.refuse(scope.reason);
-    const { limits } = this;
-    if (limits.length === 0 && !context.deadlines.exist) return await abortable(sent, scope);
-    const inherited = new Scope();
-    const waits = signal ? [inherited] : [inherited, ...limits];
-    const confirmed = context.releases.awaitUntil(sent, scope, waits, (error) => this.warnIfUnconfirmed(error));
-    await context.deadlines.limit(confirmed, (reason) => inherited.abort(reason));
+    const limits = signal ? inheritedDeadlines() : [...inheritedDeadlines(), ...this.limits];
+    if (limits.length === 0) return await abortable(sent, scope);
+    await context.releases.awaitUntil(sent, scope, limits, (error) => this.warnIfUnconfirmed(error));
   }
 
   /** Releases the hold and ignores errors, which would mask an error thrown by the block. */

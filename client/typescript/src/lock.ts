@@ -1,7 +1,8 @@
-import { deferred, ignore, onAnyAbort, Scope, type Signal, sleep } from "./abort.js";
+import { deferred, ignore, onAnyAbort, type Signal, sleep } from "./abort.js";
 import { runAsBlock } from "./callers.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
+import { BlockDeadline, inheritedDeadlines, runWithDeadlines } from "./deadlines.js";
 import type { Duration } from "./duration.js";
 import { hasCode, LockdError, LockLostError, messageOf, TimeLimitError } from "./errors.js";
 import { BaseHold, type Hold, type Names, RELEASED } from "./hold.js";
@@ -81,9 +82,10 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   /** The ID among the open locks of the client, or 0 until the application receives the lock. */
   #id = 0;
   #isInBlock = false;
-  /** The blocks from which the block of this lock inherits deadlines. */
-  #enclosing: readonly SessionLock[] = [];
-  #blockDeadline: { scope: Scope; subscriptions: Disposable[] } | undefined;
+  /** The deadlines of the block, including those that it has inherited. */
+  #blockDeadlines: readonly BlockDeadline[] = [];
+  /** Disposed when the block ends. */
+  #blockResources: Disposable[] | undefined;
   #isReleaseFinished = false;
   #released: Promise<void> | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
@@ -177,29 +179,17 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   startBlock(): void {
     this.#isInBlock = true;
     this.context.lifecycle.locks.countBlock(this.names, 1);
-    const isOwn = super.deadlines.length > 0;
-    if (!isOwn && !this.context.deadlines.exist) return;
-    const scope = new Scope();
-    const subscriptions = [this.context.deadlines.add(this.#id, scope, isOwn)];
-    this.#blockDeadline = { scope, subscriptions };
-    scope.listen(() => this.interrupt(scope.reason));
-    subscriptions.push(onAnyAbort(this.deadlines, (reason) => scope.abort(reason)));
-  }
-
-  /** Makes the block of this lock inherit the deadlines of other blocks, for as long as they run. */
-  setEnclosing(blocks: readonly SessionLock[]): void {
-    this.#enclosing = blocks;
-  }
-
-  /** Aborts at a deadline of the running block, but never after the end of the block. */
-  get blockDeadline(): Scope | undefined {
-    return this.#blockDeadline?.scope;
+    const inherited = inheritedDeadlines(
+      this.ancestors.flatMap((hold) => (hold instanceof SessionLock ? hold.#blockDeadlines : [])),
+    );
+    if (inherited.length + super.deadlines.length === 0) return;
+    const own = super.deadlines.map((deadline) => new BlockDeadline(deadline));
+    this.#blockDeadlines = [...own, ...inherited];
+    this.#blockResources = [...own, onAnyAbort(inherited, (reason) => this.interrupt(reason))];
   }
 
   protected override get deadlines(): Signal[] {
-    const deadlines = super.deadlines;
-    for (const { blockDeadline } of this.#enclosing) if (blockDeadline) deadlines.push(blockDeadline);
-    return deadlines;
+    return [...super.deadlines, ...this.#blockDeadlines.filter((deadline) => deadline.isInForce)];
   }
 
   /**
@@ -211,9 +201,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     const reason = this.endReason();
     const released = this.release();
     this.#isInBlock = false;
-    for (const subscription of this.#blockDeadline?.subscriptions ?? []) subscription[Symbol.dispose]();
-    this.#blockDeadline = undefined;
-    this.#enclosing = [];
+    for (const resource of this.#blockResources ?? []) resource[Symbol.dispose]();
     this.context.lifecycle.locks.countBlock(this.names, -1);
     this.#updateOpenLocks();
     try {
@@ -237,9 +225,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
         this.markUnused();
         throw this.endReason();
       }
-      const scope = this.blockDeadline;
-      const running = runAsBlock(this.#id, () => (this.#span ? this.#span.run(() => work(this)) : work(this)));
-      value = await (scope ? this.context.deadlines.limit(running, (reason) => scope.abort(reason)) : running);
+      const traced = () => (this.#span ? this.#span.run(() => work(this)) : work(this));
+      value = await runAsBlock(this.#id, () => runWithDeadlines(this.#blockDeadlines, traced));
     } catch (error) {
       const result = resultOfError(error, [this.signal, ...this.limits]);
       const reason = await this.endBlock(result);
@@ -317,9 +304,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     try {
       await this.nominate(to, { signal });
       // A campaign aborts the lock's signal before the hold ends, so onEnd wakes the call instead.
-      using _ = onAnyAbort(this.deadlines, () => ready.resolve());
-      const prepared = sleep(checkDuration("timeout", timeout), signal, ready.promise).catch(ignore);
-      await this.context.deadlines.limit(prepared, () => ready.resolve());
+      using _ = onAnyAbort([...this.deadlines, ...inheritedDeadlines()], () => ready.resolve());
+      await sleep(checkDuration("timeout", timeout), signal, ready.promise).catch(ignore);
     } finally {
       this.#onSuccessorReady.delete(ready.resolve);
     }

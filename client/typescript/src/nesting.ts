@@ -1,4 +1,3 @@
-import { ignore } from "./abort.js";
 import { FINDS_WAITING_BLOCKS } from "./callers.js";
 import type { Context } from "./context.js";
 import { BaseHold } from "./hold.js";
@@ -10,19 +9,14 @@ import type { OpenLock } from "./open-locks.js";
  * The holds that enclose a request: its explicit ancestors, and the blocks that await it. Finding
  * the blocks costs a stack trace, so it is done only if one of them could affect the request.
  */
-export class Nesting implements Disposable {
+export class Nesting {
   /** The parent and its ancestors, innermost first. */
   readonly ancestors: BaseHold[];
-  /** The enclosing blocks that have a deadline. */
-  readonly enclosing: SessionLock[] = [];
-  /** Called when a deadline passes. */
-  onDeadline: (reason: unknown) => void = ignore;
   readonly #context: Context;
   readonly #names: readonly string[];
   readonly #claim: LockParams;
   /** Only the locks up to this ID were open at the time of the call, and can enclose it. */
   readonly #lastId: number;
-  readonly #listeners: Disposable[] = [];
 
   constructor(context: Context, names: readonly string[], claim: LockParams, { parent }: LockOptions) {
     this.#context = context;
@@ -40,11 +34,7 @@ export class Nesting implements Disposable {
 
   /** Whether `inspect` can have an effect on a request that is not granted. */
   get needsInspection(): boolean {
-    return this.ancestors.length > 0 || this.#mayInherit || this.mayBeHeld;
-  }
-
-  get #mayInherit(): boolean {
-    return this.#context.deadlines.exist && this.#context.lifecycle.locks.hasUpTo(this.#lastId);
+    return this.ancestors.length > 0 || this.mayBeHeld;
   }
 
   /** Treats the blocks that await the result as ancestors, so that the request can re-enter them. */
@@ -53,32 +43,21 @@ export class Nesting implements Disposable {
   }
 
   /**
-   * Inherits the deadlines of the enclosing blocks, and returns an enclosing hold that prevents the
-   * grant. The caller must be the function that the application awaits, resumed from an `await`.
+   * Returns an enclosing hold that prevents the grant. `isBlocked` means that the cluster has queued
+   * or refused the request. The caller must be the function that the application awaits, resumed
+   * from an `await`.
    */
-  inspect(state: "pending" | "blocked" | "granted"): BaseHold | undefined {
+  inspect(isBlocked: boolean): BaseHold | undefined {
     // A try cannot wait for its callers, so it reports their holds like any others.
-    const mayWait = FINDS_WAITING_BLOCKS && this.#claim.wait > 0;
-    const needsTrace = this.#mayInherit || (state !== "granted" && mayWait && this.mayBeHeld);
-    if (!needsTrace && this.ancestors.length === 0) return undefined;
+    const needsTrace = this.#claim.wait > 0 && this.mayBeHeld;
     const blocks = needsTrace ? holdsOf(this.#context.lifecycle.locks.surrounding()) : [];
-    for (const hold of [...this.ancestors, ...blocks]) this.#inherit(hold);
-    if (state === "granted") return undefined;
-    const holds = new Set([...this.ancestors, ...(mayWait ? blocks : [])]);
+    const holds = new Set([...this.ancestors, ...blocks]);
     // A lock among the ancestors is re-entered or rejected before the request is sent.
     if (this.#claim.mode !== "slot")
       for (const hold of this.ancestors) if (hold instanceof SessionLock) holds.delete(hold);
-    return this.#findObstacle(holds, state === "blocked");
+    return this.#findObstacle(holds, isBlocked);
   }
 
-  #inherit(hold: BaseHold): void {
-    if (!(hold instanceof SessionLock && hold.blockDeadline) || this.enclosing.includes(hold)) return;
-    const deadline = hold.blockDeadline;
-    this.enclosing.push(hold);
-    this.#listeners.push(deadline.listen(() => this.onDeadline(deadline.reason)));
-  }
-
-  /** `isBlocked` means that the cluster has queued or refused the request. */
   #findObstacle(holds: ReadonlySet<BaseHold>, isBlocked: boolean): BaseHold | undefined {
     const { mode, slots, count } = this.#claim;
     for (const name of this.#names) {
@@ -95,10 +74,6 @@ export class Nesting implements Disposable {
       }
     }
     return undefined;
-  }
-
-  [Symbol.dispose](): void {
-    for (const listener of this.#listeners) listener[Symbol.dispose]();
   }
 }
 

@@ -1,6 +1,7 @@
 // Tests for requests that are made inside a block. typescript_test.go starts the node.
 
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { getEventListeners, once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -111,6 +112,7 @@ describe("a nested request", { concurrency: true }, () => {
     await assert.rejects(client.withLock(t.name, inner, { deadline: stop.signal }), {
       name: "TimeoutError",
       kind: "busy",
+      message: `the deadline has passed: ${blocker.name}: the lock is in use`,
     });
   });
 
@@ -118,13 +120,14 @@ describe("a nested request", { concurrency: true }, () => {
     await using client = new Client({ ttl: TTL });
     await using other = new Client({ ttl: TTL });
     const stop = new AbortController();
+    const tryOutside = AsyncResource.bind((name: string) => other.tryLock(name));
     const inner = () =>
       client.withLock(
         `${t.name}/inner`,
         async (lock) => {
           await Promise.all([once(lock.signal, "abort"), stop.abort(TIMEOUT)]);
           assert(lock.held);
-          assert.equal(await other.tryLock(lock.name), undefined);
+          assert.equal(await tryOutside(lock.name), undefined);
           throw lock.signal.reason;
         },
         { lockDelay: "1m" },
@@ -134,21 +137,19 @@ describe("a nested request", { concurrency: true }, () => {
     assert.equal(next.previousResult?.outcome, "interrupted");
   });
 
-  test("does not pass that deadline to a task that the block does not await", async (t) => {
+  test("has that deadline behind a callback, and with several consumers", async (t) => {
     await using client = new Client({ ttl: TTL });
+    await using blocker = await client.lock(`${t.name}/busy`);
     const stop = new AbortController();
-    await client.withLock(
-      t.name,
-      async () => {
-        const isAborted = deferred<boolean>();
-        void client.withLock(`${t.name}/task`, ({ signal }) => {
-          stop.abort();
-          isAborted.resolve(signal.aborted);
-        });
-        assert.equal(await isAborted.promise, false);
-      },
-      { deadline: stop.signal },
-    );
+    const inner = () =>
+      new Promise((resolve, reject) =>
+        setImmediate(() => {
+          const request = client.lock(blocker.name, { wait: "30s", onQueued: () => stop.abort(TIMEOUT) });
+          request.catch(ignore);
+          request.then(resolve, reject);
+        }),
+      );
+    await assert.rejects(client.withLock(t.name, inner, { deadline: stop.signal }), { name: "TimeoutError" });
   });
 });
 
@@ -198,6 +199,19 @@ describe("a deadline", { concurrency: true }, () => {
     stop.abort(TIMEOUT);
     await blocker.release();
     assert.deepEqual(await Promise.all(results.map(({ promise }) => promise)), [false, false]);
+  });
+
+  test("that has passed does not limit a call after its block", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const stop = new AbortController();
+    const ended = deferred();
+    const work = () => {
+      stop.abort(TIMEOUT);
+      return { later: ended.promise.then(() => client.withLock(t.name, ({ signal }) => signal.aborted)) };
+    };
+    const { later } = await client.withLock(t.name, work, { deadline: stop.signal });
+    ended.resolve();
+    assert.equal(await later, false);
   });
 
   test("reaches a running block that is awaited after its grant", async (t) => {
