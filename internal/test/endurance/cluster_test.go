@@ -109,20 +109,6 @@ func waitUntil(t *testing.T, message string, condition func() bool) {
 	}
 }
 
-// awaitLeader waits until one of three nodes is the leader and returns its index.
-func awaitLeader(t *testing.T, c *testcluster.Processes) (leader int) {
-	t.Helper()
-	waitUntil(t, "timed out waiting for a leader", func() bool {
-		for leader = range 3 {
-			if s, err := fetchStatus(c, leader); err == nil && s.Role == "leader" {
-				return true
-			}
-		}
-		return false
-	})
-	return leader
-}
-
 // awaitCatchUp waits until node i has applied all entries that the other nodes had applied at the
 // time of the call. It returns false if the node exits first.
 func awaitCatchUp(t *testing.T, c *testcluster.Processes, i int) bool {

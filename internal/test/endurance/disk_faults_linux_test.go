@@ -47,7 +47,7 @@ func TestDiskIOErrorStopsNode(t *testing.T) {
 			stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 			defer stop()
 			<-l.nextRound()
-			victim := awaitLeader(t, cluster)
+			victim := cluster.AwaitLeader()
 			// Fail only one fsync, so that a retry would succeed. Writes keep failing, because the
 			// kernel retries the failed part of a write.
 			if fault.Call == faultfs.Sync {
@@ -237,7 +237,7 @@ func TestDiskSlowLeaderKeepsSessions(t *testing.T) {
 		},
 	} {
 		timer := time.NewTimer(2 * ttl)
-		restore := slowDown(awaitLeader(t, cluster))
+		restore := slowDown(cluster.AwaitLeader())
 		<-l.nextRound()
 		<-timer.C
 		restore()

@@ -126,7 +126,7 @@ func checkReplicas(t *testing.T, command []string) {
 
 	b.startPhase("leader kill")
 	pause(time.Second)
-	leader := findLeader(t, cluster)
+	leader := cluster.AwaitLeader()
 	cluster.Kill(leader)
 	pause(5 * time.Second)
 	cluster.Run(leader)
@@ -173,17 +173,4 @@ func checkReplicas(t *testing.T, command []string) {
 	if overlaps := l.foundOverlaps(); len(overlaps) > 0 {
 		t.Errorf("overlaps: %q", overlaps)
 	}
-}
-
-func findLeader(t *testing.T, cluster *testcluster.Processes) (leader int) {
-	t.Helper()
-	await(t, "a leader", func() bool {
-		for leader = range cluster.Endpoints() {
-			if status, err := cluster.Status(web, leader, time.Second); err == nil && status.Role == "leader" {
-				return true
-			}
-		}
-		return false
-	})
-	return leader
 }

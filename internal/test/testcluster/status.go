@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -29,4 +30,18 @@ func (c *Processes) Status(web *http.Client, i int, timeout time.Duration) (lock
 		return lockd.NodeStatus{}, err
 	}
 	return status, nil
+}
+
+// AwaitLeader returns the index of a node that reports itself as the leader.
+func (c *Processes) AwaitLeader() int {
+	c.t.Helper()
+	for start := time.Now(); time.Since(start) < 20*time.Second; sleep.For(context.Background(), 20*time.Millisecond) {
+		for i := range c.nodes {
+			if status, err := c.Status(http.DefaultClient, i, 5*time.Second); err == nil && status.Role == "leader" {
+				return i
+			}
+		}
+	}
+	c.t.Fatal("timed out waiting for a leader")
+	return 0
 }
