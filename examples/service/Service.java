@@ -44,6 +44,7 @@ public class Service {
                     CLIENT.getSemaphore("ledger", 20).withLock(slot -> post(ledger, account, hold.token())));
             return 204;
         } catch (Exception e) {
+            System.err.println("charge: " + e);
             return ErrorKind.of(e).map(STATUS::get).orElse(502);
         }
     }

@@ -30,11 +30,15 @@ func main() {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
 		account := r.PathValue("account")
-		w.WriteHeader(status(locks.WithLock(ctx, "accounts/"+account, func(ctx context.Context, l *client.Lock) error {
+		err := locks.WithLock(ctx, "accounts/"+account, func(ctx context.Context, l *client.Lock) error {
 			return locks.WithLock(ctx, "ledger", func(ctx context.Context, _ *client.Lock) error {
 				return charge(ctx, account, l.Token())
 			}, client.Slots(20))
-		})))
+		})
+		if err != nil {
+			log.Printf("charge: %v", err)
+		}
+		w.WriteHeader(status(err))
 	})
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGINT, syscall.SIGTERM)

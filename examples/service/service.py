@@ -1,5 +1,6 @@
 """A web service that takes a lock per request. Usage: service.py PORT LEDGER_URL"""
 
+import logging
 import select
 import signal
 import sys
@@ -7,7 +8,7 @@ import threading
 import time
 from http.client import HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import unquote
+from urllib.parse import quote, unquote, urlsplit
 from urllib.request import Request, urlopen
 
 import lockd
@@ -17,18 +18,18 @@ client = lockd.Client()
 
 
 def charge(account: str) -> int:
+    url = f"{sys.argv[2]}/{quote(account, safe='')}"
     try:
         with (
-            client.lock(f"accounts/{unquote(account)}", deadline=time.monotonic() + 2) as lock,
+            client.lock(f"accounts/{account}", deadline=time.monotonic() + 2) as lock,
             client.lock("ledger", slots=20),  # inherits the deadline
         ):
-            request = Request(f"{sys.argv[2]}/{account}", headers={"Fencing-Token": str(lock.token)}, method="POST")
+            request = Request(url, headers={"Fencing-Token": str(lock.token)}, method="POST")
             lock.check()
             urlopen(request, timeout=lock.time_left).close()
-    except lockd.Error as error:
-        return STATUS[error.kind]
-    except (OSError, HTTPException):  # the work has failed or timed out
-        return 502
+    except (lockd.Error, OSError, HTTPException) as error:
+        logging.warning("charge: %s", error)
+        return STATUS[error.kind] if isinstance(error, lockd.Error) else 502  # the work has failed
     return 204
 
 
@@ -36,8 +37,8 @@ class Handler(BaseHTTPRequestHandler):
     timeout = 1  # closes idle connections
 
     def do_POST(self) -> None:
-        route, _, account = self.path.rpartition("/")
-        self.send_response(charge(account) if route == "/charge" else 404)
+        route, _, account = urlsplit(self.path).path.rpartition("/")
+        self.send_response(charge(unquote(account)) if route == "/charge" else 404)
         self.end_headers()
 
 

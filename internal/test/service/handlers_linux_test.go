@@ -56,7 +56,7 @@ func checkHandler(t *testing.T, command []string) {
 	send(strings.Repeat("x", 600))(http.StatusBadRequest)
 	held, err := other.Lock(t.Context(), "accounts/held")
 	check(t, err)
-	wantBusy, wantTimeout := send("held"), send("slow-timeout")
+	wantBusy, wantTimeout := send("h%65ld?query"), send("slow-timeout") // the URL names the account "held"
 	wantBusy(http.StatusConflict)
 	wantTimeout(http.StatusBadGateway)
 	check(t, held.Unlock(t.Context()))
