@@ -66,7 +66,6 @@ func (c *Client) acquireLock(
 // lockForFunction acquires a lock for runLocked.
 func (c *Client) lockForFunction(ctx context.Context, op, name string, opts []Option) (*Lock, error) {
 	req := &acquireRequest{op: op, hasFunction: true}
-	req.deadline, _ = ctx.Deadline()
 	if err := req.init(c, []string{name}, wire.Forever, opts); err != nil {
 		return nil, err
 	}

@@ -37,20 +37,14 @@ func TestTryForOwnLockIsBusyWithoutItsContext(t *testing.T) {
 	})
 }
 
-func TestLockContextHasDeadlineOfBlock(t *testing.T) {
+func TestLockContextOutlastsDeadlineOfBlock(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c := env.newClient("a")
-		mustLock(t, env.newClient("b"), "busy")
-		caller := timeoutContext(t, 10*time.Second)
-		err := c.WithLock(caller, "x", func(_ context.Context, l *client.Lock) error {
-			err := errOf(c.Lock(l.Context(), "busy", client.MaxWait(time.Minute)))
-			synctest.Wait() // the two contexts have separate timers
-			wantMatch(t, caller.Err(), context.DeadlineExceeded)
-			wantMatch(t, l.Err(), nil)
-			return err
-		}, client.Timeout(time.Second))
-		wantClass(t, err, client.ErrNotAcquired)
-		wantMatch(t, err, context.DeadlineExceeded)
+		must(t, c.WithLock(timeoutContext(t, time.Second), "x", func(ctx context.Context, l *client.Lock) error {
+			time.Sleep(2 * time.Second)
+			wantMatch(t, ctx.Err(), context.DeadlineExceeded)
+			return c.WithLock(l.Context(), "cleanup", doNothing)
+		}))
 	})
 }
 

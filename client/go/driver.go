@@ -322,6 +322,8 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error, i
 		}
 	case call.id != 0 && !call.sent:
 		e.Err = wrapBoth(cause, ErrOverloaded)
+	case isTimeout:
+		e.Err = wrapBoth(cause, ErrUnavailable)
 	}
 	if !call.wasQueued {
 		e.Err = d.c.dir.withDiskStall(cause, e.Err)

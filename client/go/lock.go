@@ -61,7 +61,7 @@ type Lock struct {
 	forfeited  bool            // the release ends the hold as expired
 	until      time.Duration   // final validity deadline, in client time
 	ctx        *holdContext    // created by the first call to Context
-	heldCtx    context.Context // like ctx, but not canceled by a deadline or to signal a leader
+	heldCtx    context.Context // like ctx, but not canceled to signal a leader
 	cancel     context.CancelCauseFunc
 	cancelWork context.CancelCauseFunc // cancels the context of the lock's function, if it has one
 	result     Result                  // reported by the release
@@ -163,9 +163,8 @@ func (l *Lock) Floor() uint64 { return l.floor }
 // [Client.Shutdown] also cancels it, with a cause that matches [ErrClosed].
 //
 // The context carries the values of the context that was used to acquire the lock, but not its
-// cancellation. It has that context's deadline only if the lock belongs to a function, as with
-// [Client.WithLock]. Lock requests made with it are nested under this lock. Its span is that of the
-// hold, except for a leader that campaigned without a span.
+// deadline or cancellation. Lock requests made with it are nested under this lock. Its span is that
+// of the hold, except for a leader that campaigned without a span.
 func (l *Lock) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -178,10 +177,6 @@ func (l *Lock) Context() context.Context {
 		l.ctx = &holdContext{Context: l.heldCtx, hold: l}
 		if l.req.op == opCampaign {
 			l.ctx.Context = l.cancelOnShutdown(l.heldCtx)
-		}
-		if !l.req.deadline.IsZero() {
-			ctx, cancel := context.WithDeadline(l.ctx.Context, l.req.deadline)
-			l.ctx.Context, _ = ctx, cancel // the end of the hold cancels ctx
 		}
 	}
 	return l.ctx

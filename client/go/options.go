@@ -197,7 +197,6 @@ type acquireRequest struct {
 	hasFunction   bool            // the client runs the work, and therefore sees its end
 	isTry         bool            // the call never waits
 	detachedFrom  *holdInfo       // a hold of the context that the request queues behind; see enclosingHolds
-	deadline      time.Time       // the caller's deadline for the function, or zero
 	hasTimeout    bool
 	hasLimit      bool // the AtMost option was used
 	timeout       time.Duration
