@@ -192,12 +192,12 @@ class BaseLock:
 
     def _begin_block(self) -> Error | None:
         """Register a with block, and return the error that keeps its body from running, if any."""
-        site = _nesting.Site(sys._getframe(1))
-        _nesting.enter(self._grant, self._worker.lifecycle, self._sites, site)
+        caller = Caller()
+        _nesting.enter(self._grant, self._worker.lifecycle, self._sites, _nesting.Site(sys._getframe(1), caller))
         if self._grant.lease != wire.NO_ID:
             self._worker.engine.lease_blocks.append(self._grant)
         _telemetry.enter_hold(self._grant)
-        self._grant.blocks[object()] = site.caller  # close ends the grant, and then reads this
+        self._grant.blocks[object()] = caller  # close ends the grant, and then reads this
         if self._rejects_blocks and not self._grant.delay_requested:  # the release may be imminent
             return self._grant.error() or self._grant.released_error()
         return self._grant.error()

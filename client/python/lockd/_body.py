@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from . import wire
-from ._grant import Grant
+from ._grant import Grant, earliest_due
 from ._log import warn_once
 from ._nesting import is_campaigning
 from ._tasks import current_task
@@ -38,8 +38,11 @@ class Body:
         self._task: asyncio.Task[Any] | None = current_task()
         self._cancellations_at_entry = _count_cancellations(self._task)
         self._task.add_done_callback(self._warn)
-        outer, due = _running_bodies(), grant.due
+        outer = _running_bodies()
         _enclosing.set((*outer, self))
+        # asyncio forwards the cancellation of an enclosing body. A second one would hit the cleanup.
+        self._limited_by = [hold for hold in grant.limited_by if all(body.grant is not hold for body in outer)]
+        due = earliest_due(grant.own_due, self._limited_by) if self._limited_by else grant.own_due
         if due != wire.FOREVER and not any(b._task is self._task and b.grant.own_due <= due for b in outer):
             self._timer = self._task.get_loop().call_later((due - wire.now()) / wire.SECOND, self._expire)
 
@@ -76,7 +79,8 @@ class Body:
         return True
 
     def _expire(self) -> None:
-        if (due := self.grant.due) == wire.FOREVER:  # an inherited deadline has ended with its block
+        due = earliest_due(self.grant.own_due, self._limited_by)
+        if due == wire.FOREVER:  # an inherited deadline has ended with its block
             self._timer = None
         elif (remaining := due - wire.now()) > 0:  # the timers of some event loops are coarse
             self._timer = asyncio.get_running_loop().call_later(remaining / wire.SECOND, self._expire)

@@ -129,7 +129,6 @@ class Grant:
     own_due = wire.FOREVER  # the request's own deadline, which does not end the hold
     limited_by: tuple[Grant, ...] = ()  # the holds whose deadlines the request has inherited
     finished_at = wire.FOREVER  # the end of the work, if the hold has its own deadline
-    return_by = wire.FOREVER  # the time after which the caller no longer waits for the release
     root: Grant | None = None  # for a re-entry, the grant that has started the hold
     value = b""  # as requested
     mode = wire.EXCLUSIVE
@@ -179,9 +178,6 @@ class Grant:
     def due(self) -> int:
         """The deadline of the work. Only a block inherits one, so a handle can be kept."""
         return earliest_due(self.own_due, self.limited_by) if self.limited_by and self.client else self.own_due
-
-    def has_time_limit(self) -> bool:
-        return self.return_by != wire.FOREVER or self.due != wire.FOREVER
 
     def note_finish(self) -> None:
         if self.own_due != wire.FOREVER and self.entries <= 0:

@@ -224,7 +224,7 @@ class ReleaseJob(Job[None]):
         self.limiting_blocks = _nesting.limiting_blocks()
         return_by = 0 if _is_canceled() else wire.FOREVER
         for hold in (grant, *self.limiting_blocks):
-            return_by = min(return_by, hold.return_by, hold.due)
+            return_by = min(return_by, hold.due)
         if return_by != wire.FOREVER:
             overdue = worker.engine.releases.overdue  # nested locks share one minimum
             minimum = 0 if overdue and not overdue.done() else MIN_WAIT

@@ -11,6 +11,7 @@ import weakref
 from collections.abc import Iterator
 from types import FrameType
 
+from . import wire
 from ._awaiting import waiting_tasks
 from ._grant import Grant
 from ._threads import Caller
@@ -36,12 +37,12 @@ class Site:
 
     __slots__ = ("__weakref__", "_frame", "_instruction", "_thread", "caller")
 
-    def __init__(self, frame: FrameType) -> None:
+    def __init__(self, frame: FrameType, caller: Caller) -> None:
         while (outer := frame.f_back) and (frame.f_code.co_name in _ENTERING or _drives_generator(outer)):
             frame = outer
         self._frame: object = frame
         self._instruction = frame.f_lasti
-        self.caller, self._thread = Caller(), threading.get_ident()
+        self.caller, self._thread = caller, threading.get_ident()
 
     def shares_stack_with(self, caller: Caller) -> bool:
         """Return whether the frame would be on the current stack if it enclosed the caller."""
@@ -67,7 +68,7 @@ class LoopSite(Site):
     """
 
     def __init__(self, frame: FrameType) -> None:
-        super().__init__(frame)
+        super().__init__(frame, Caller())
         is_loop = opcode.opname[frame.f_code.co_code[frame.f_lasti]] in _LOOP_INSTRUCTIONS
         self._frame = (id(frame), frame.f_code) if is_loop else None
 
@@ -112,20 +113,11 @@ class Origin:
         task = self.caller.task()
         return task is not None and not waiting_tasks(task).isdisjoint(user.task() for user in grant.users())
 
-    def limiting_blocks(self) -> list[Grant]:
-        """Return the enclosing holds whose time limits apply. A detached task has none."""
-        return [grant for grant in self.enclosing if grant.has_time_limit() and not self._is_detached(grant)]
-
-    def _is_detached(self, grant: Grant) -> bool:
-        return all(user.task() for user in (self.caller, *grant.users())) and not self.is_awaited_by(grant)
-
 
 def limiting_blocks() -> list[Grant]:
-    """Like Origin.limiting_blocks for the current code, but faster if there are none."""
-    for grant, _ in _entered.get():
-        if grant.entries > 0 and grant.has_time_limit():
-            return Origin().limiting_blocks()
-    return []
+    """Return the holds of the running blocks whose deadlines apply to the current code."""
+    entered = _entered.get()
+    return [grant for grant, _ in entered if grant.entries > 0 and grant.due != wire.FOREVER and not grant.inherited]
 
 
 @contextlib.contextmanager

@@ -129,9 +129,8 @@ def build_request(
         request.timeout = _read_timeout(options.get("timeout"))
         request.background_release = _arguments.flag("background_release", options.get("background_release"))
         request.own_due = _arguments.deadline(options.get("deadline"))
-        request.return_by = int(min(request.own_due, request.created_at + (request.timeout or math.inf) * wire.SECOND))
-    if origin.enclosing or request.ancestors:
-        outer = *origin.limiting_blocks(), *request.ancestors[:1]
+    if origin.entered or request.ancestors:
+        outer = *_nesting.limiting_blocks(), *request.ancestors[:1]
         holds = {hold for grant in outer for hold in (grant, *(grant.limited_by if grant.entries > 0 else ()))}
         request.limited_by = tuple(hold for hold in holds if hold.own_due != wire.FOREVER)
     return request

@@ -91,7 +91,6 @@ class Request:
     timeout: float | None = None  # the limit on the whole call, in seconds
     own_due: int = wire.FOREVER  # the deadline option
     limited_by: tuple[Grant, ...] = ()  # the holds whose deadlines it inherits
-    return_by: int = wire.FOREVER  # the earlier of own_due and the end of the timeout
     origin: Origin | None = None
     place: Place = field(default_factory=Place)
     created_at: int = field(default_factory=wire.now)

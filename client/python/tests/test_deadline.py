@@ -103,12 +103,26 @@ class BlockingTest(ClientTest):
             blocker.release()
         self.assertTrue(waiter.result().held)
 
-    def test_timeout_limits_the_release_but_not_the_work(self) -> None:
-        lock = self.client.lock(self.name, slots=1, timeout=SOON)
+    def test_timeout_limits_neither_the_work_nor_the_release(self) -> None:
+        lock = self.client.lock(self.name, timeout=SOON)
+        with simulate_suspend(SOON), mock.patch.object(_threads, "wait", wraps=_threads.wait) as wait, lock:
+            lock.check()
+        self.assertEqual([call.args[1] for call in wait.call_args_list], [None])
+
+    def test_deadline_applies_to_a_block_that_a_helper_has_entered(self) -> None:
+        def enter(stack: contextlib.ExitStack) -> None:
+            stack.enter_context(self.client.lock(self.name, deadline=soon()))
+
+        with contextlib.ExitStack() as stack:
+            enter(stack)
+            with self.client.lock(self.name + "/inner") as inner:
+                self.assertTrue(inner.time_left)
+
+    def test_release_continues_after_the_deadline(self) -> None:
+        lock = self.client.lock(self.name, slots=1, deadline=soon())
         with simulate_suspend(SOON):
             with stuck_release(lock.token):
-                with lock:
-                    lock.check()
+                lock.release()
                 self.assertTrue(self.other.check_token(self.name, lock.token))
             self.assertTrue(self.client.lock(self.name, slots=1, wait=0).held)  # follows the release
 
@@ -192,16 +206,30 @@ class AsyncTest(ClientTest, unittest.IsolatedAsyncioTestCase):
         with simulate_suspend(SOON), self.assertRaises(TimeoutError):
             await lock.wait_ended()
 
-    async def test_only_an_awaited_task_inherits_the_deadline(self) -> None:
-        async def has_deadline(suffix: str) -> bool:
-            async with self.locks.lock(self.name + suffix) as lock:
-                return lock.time_left is not None
+    async def test_child_task_is_canceled_once_at_an_inherited_deadline(self) -> None:
+        entered, cleanups = asyncio.Event(), list[object]()
 
-        async with self.locks.lock(self.name, deadline=soon()):
-            self.assertEqual(await asyncio.gather(has_deadline("/awaited")), [True])
-            detached = asyncio.create_task(has_deadline("/detached"))
-            await asyncio.to_thread(wait_until, detached.done)
-        self.assertFalse(detached.result())
+        async def child() -> None:
+            async with self.locks.lock(self.name + "/child") as lock:
+                assert lock._body
+                cleanups.append(lock.time_left is not None)
+                try:
+                    entered.set()
+                    await asyncio.Event().wait()
+                finally:
+                    lock._body._expire()
+                    await asyncio.sleep(0)
+                    cleanups.append("finished")
+
+        with contextlib.ExitStack() as stack, self.assertRaises(TimeoutError):
+            async with self.locks.lock(self.name, deadline=soon()) as outer:
+                task = asyncio.create_task(child())
+                await entered.wait()
+                stack.enter_context(simulate_suspend(SOON))
+                assert outer._body
+                asyncio.get_running_loop().call_soon(outer._body._expire)
+                await task
+        self.assertEqual(cleanups, [True, "finished"])
 
     async def test_canceled_task_does_not_wait_for_the_release(self) -> None:
         async def work(lock: lockd.AsyncLock, in_block: bool) -> None:

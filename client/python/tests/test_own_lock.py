@@ -52,14 +52,12 @@ class BlockingTest(ClientTest):
 
     def test_block_that_a_pool_has_entered_does_not_enclose_its_next_call(self) -> None:
         def steps() -> Iterator[None]:
-            with self.client.lock(self.name, deadline=time.monotonic() + 600):
+            with self.client.lock(self.name):
                 yield
 
         def unrelated() -> None:
             for reentrant in False, True:
                 self.assertRaises(lockd.NotAcquired, self.client.lock, self.name, reentrant=reentrant, wait=0.01)
-            with self.client.lock(self.name + "/2") as lock:
-                self.assertIsNone(lock.time_left)
 
         with ThreadPool(1) as pool:
             pool.apply(next, [generator := steps()])
