@@ -44,8 +44,6 @@ public interface NamedLock {
      * confirming, but not the work. The request then fails with {@link NotAcquiredException} if it
      * is queued in a responsive cluster, and otherwise with {@link UnavailableException}. Unlike
      * {@link #maxWait}, a very short timeout fails even if the lock is free.
-     *
-     * <p>The time also limits the wait for the release, like a {@link #deadline}.
      */
     NamedLock timeout(Duration timeout);
 
@@ -56,9 +54,8 @@ public interface NamedLock {
      *
      * <p>At the deadline, the task is interrupted, and {@link Hold#check} throws {@link
      * DeadlineExceededException}. That exception also replaces the task's {@link
-     * InterruptedException}. The lock stays held until the task ends. If the work is a future, the
-     * caller's future fails with that exception, and the lock stays held until the work completes.
-     * In nested calls with one deadline, only the future of the outermost call fails.
+     * InterruptedException}. The lock stays held until the task ends. Work that is a future cannot
+     * be interrupted, so it must limit itself with {@link Hold#timeLeft}.
      *
      * <p>The release waits for the cluster until the deadline, but for at least 100 ms. It then
      * continues as a {@link #backgroundRelease}.

@@ -101,18 +101,26 @@ class DeadlineTest {
     }
 
     @Test
-    void futureFailsAtTheDeadlineAndItsWorkKeepsTheLocks(LockdNode node) throws Exception {
+    void futureKeepsTheEnclosingLocksPastItsDeadline(LockdNode node) throws Exception {
         CompletableFuture<Void> work = new CompletableFuture<>();
-        Instant deadline = soon();
-        List<Future<Void>> calls = List.of(client.getLock("a").deadline(deadline).withLockAsync(hold -> work),
-                client.getLock("b").deadline(deadline).callWithLock(outer -> client.getLock("c").callWithLock(
-                        middle -> client.getLock("d").deadline(deadline).withLockAsync(inner -> work))));
-        calls.forEach(call -> Fixtures.failure(DeadlineExceededException.class, call));
-        List.of("a", "b", "c", "d").forEach(name -> Fixtures.assertKept(node, name));
+        CompletableFuture<Hold> started = new CompletableFuture<>();
+        Future<Void> call = client.getLock("a").withLockAsync(
+                outer -> client.getLock("b").deadline(soon()).withLockAsync(inner -> {
+                    started.complete(inner);
+                    return work;
+                }));
+        assertFalse(started.get().awaitEnd(Fixtures.SHORT.plusSeconds(1)));
+        assertEquals(Optional.of(Duration.ZERO), started.get().timeLeft());
+        List.of("a", "b").forEach(name -> Fixtures.assertKept(node, name));
         work.complete(null);
-        for (String name : List.of("a", "b", "c", "d")) {
-            assertEquals(WorkResult.Outcome.SUCCEEDED, Fixtures.previousOutcome(node, name));
-        }
+        call.get();
+    }
+
+    @Test
+    void nestedFutureIsBusyAtTheDeadline(LockdNode node) {
+        node.hold("b");
+        Fixtures.failure(NotAcquiredException.class, client.getLock("a").deadline(soon()).withLockAsync(
+                outer -> client.getLock("b").withLockAsync(inner -> CompletableFuture.completedFuture(null))));
     }
 
     @Test
@@ -136,12 +144,12 @@ class DeadlineTest {
     }
 
     @Test
-    void timeoutLimitsEachKindOfRelease(LockdNode node) throws Exception {
-        Hold handle = client.getLock("handle").timeout(Fixtures.SHORT).acquire();
-        Lease lease = client.getLock("lease").timeout(Fixtures.SHORT).lease(Fixtures.LONG);
-        FencedLock view = client.getLock("view").timeout(Fixtures.SHORT).asLock();
+    void deadlineLimitsEachKindOfRelease(LockdNode node) throws Exception {
+        Hold handle = client.getLock("handle").deadline(soon()).acquire();
+        Lease lease = client.getLock("lease").deadline(soon()).lease(Fixtures.LONG);
+        FencedLock view = client.getLock("view").deadline(soon()).asLock();
         view.lock();
-        client.getLock("future").timeout(Fixtures.SHORT).withLockAsync(hold -> CompletableFuture.runAsync(
+        client.getLock("future").deadline(soon()).withLockAsync(hold -> CompletableFuture.runAsync(
                 node::disconnect)).get();
         handle.release();
         lease.release();

@@ -11,6 +11,7 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
@@ -148,7 +149,7 @@ class OverloadTest {
     void overdueReleasePrecedesLaterRequests() throws Exception {
         node.reply(first, Codes.GRANTED);
         firstCall.get();
-        Future<Hold> timed = client.getLock("a").timeout(Fixtures.SHORT).acquireAsync();
+        Future<Hold> timed = client.getLock("a").deadline(Instant.now().plus(Fixtures.SHORT)).acquireAsync();
         node.reply(expectAcquire("a"), Codes.GRANTED);
         Future<Void> returned = timed.get().releaseAsync();
         Received release = node.expect(RELEASE);

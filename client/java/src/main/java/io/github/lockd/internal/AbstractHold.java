@@ -31,14 +31,13 @@ abstract class AbstractHold implements Hold {
     /** The hold under which this one was acquired, or null. */
     final AbstractHold parent;
     /** The request's own deadline for the work, as a time of the {@link Clock}. */
-    final long ownDeadline;
-    final Deadlines inherited;
+    private final long ownDeadline;
+    private final Deadlines inherited;
     /** The limits that nested requests inherit. */
     final Deadlines deadlines;
     final Signal<End> ended = new Signal<>();
 
     private final Grant grant;
-    private final long ownReleaseBy;
     private final Signal<Break> breaking = new Signal<>();
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final AtomicReference<WorkResult> result = new AtomicReference<>();
@@ -51,19 +50,13 @@ abstract class AbstractHold implements Hold {
         this.grant = grant;
         parent = request == null ? null : request.spec.parent;
         ownDeadline = request == null ? Clock.FOREVER : request.spec.deadline;
-        ownReleaseBy = request == null ? Clock.FOREVER : request.releaseBy();
         inherited = request == null ? Deadlines.NONE : request.spec.inherited;
-        deadlines = inherited.and(Deadlines.of(ownDeadline, ownReleaseBy, isClosed));
+        deadlines = inherited.and(Deadlines.of(ownDeadline, isClosed));
     }
 
     /** Returns the caller's deadline for the work. */
     final long deadline() {
         return Math.min(ownDeadline, inherited.deadline());
-    }
-
-    /** Returns the time after which the release does not wait for the cluster. */
-    final long releaseBy() {
-        return Math.min(ownReleaseBy, inherited.releaseBy());
     }
 
     /** Returns the nanoseconds until the deadline, or 0 if it has passed. */
@@ -152,11 +145,6 @@ abstract class AbstractHold implements Hold {
     /** Makes {@link #close} do nothing. */
     final void markClosed() {
         isClosed.set(true);
-    }
-
-    /** Returns whether the application has started the release. */
-    final boolean isClosed() {
-        return isClosed.get();
     }
 
     final boolean hasResult() {

@@ -111,11 +111,6 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         return Math.min(Math.min(super.deadline(), spec.deadline), spec.parentDeadlines().deadline());
     }
 
-    /** Returns the time after which the release of the hold does not wait for the cluster. */
-    long releaseBy() {
-        return spec.timeout == 0 ? spec.deadline : Math.min(spec.deadline, Clock.add(createdAt, spec.timeout));
-    }
-
     /** Returns whether the current request was made after that of a hold. */
     boolean follows(SessionHold hold) {
         return hold.session == session && hold.owner < owner;

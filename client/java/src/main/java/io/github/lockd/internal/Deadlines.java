@@ -19,8 +19,8 @@ final class Deadlines {
     }
 
     /** Returns the limits of one hold. */
-    static Deadlines of(long deadline, long releaseBy, AtomicBoolean isOver) {
-        return releaseBy == Clock.FOREVER ? NONE : new Deadlines(List.of(new Limit(deadline, releaseBy, isOver)));
+    static Deadlines of(long deadline, AtomicBoolean isOver) {
+        return deadline == Clock.FOREVER ? NONE : new Deadlines(List.of(new Limit(deadline, isOver)));
     }
 
     Deadlines and(Deadlines other) {
@@ -39,25 +39,6 @@ final class Deadlines {
         return earliest;
     }
 
-    /** Returns the time after which no release waits for the cluster. */
-    long releaseBy() {
-        long earliest = Clock.FOREVER;
-        for (Limit limit : limits) {
-            earliest = limit.isOver.get() ? earliest : Math.min(earliest, limit.releaseBy);
-        }
-        return earliest;
-    }
-
     /** It has no reference to its hold, which endless chains of work would retain. */
-    private static final class Limit {
-        final long deadline;
-        final long releaseBy;
-        final AtomicBoolean isOver;
-
-        Limit(long deadline, long releaseBy, AtomicBoolean isOver) {
-            this.deadline = deadline;
-            this.releaseBy = releaseBy;
-            this.isOver = isOver;
-        }
-    }
+    private record Limit(long deadline, AtomicBoolean isOver) {}
 }

@@ -41,7 +41,7 @@ abstract class ReleaseOperation extends Operation<Void> {
 
     /** Lets the caller return at its deadline. */
     final void limitWait() {
-        long releaseBy = Math.min(scope.deadlines().releaseBy(), hold == null ? Clock.FOREVER : hold.releaseBy());
+        long releaseBy = Math.min(scope.deadlines().deadline(), hold == null ? Clock.FOREVER : hold.deadline());
         if (releaseBy != Clock.FOREVER) {
             // The minimum must not add up over nested locks.
             limitTo(Math.max(releaseBy - createdAt, engine.overdueReleases > 0 ? 0 : MIN_WAIT), this::onOverdue);

@@ -29,9 +29,6 @@ import java.util.function.Function;
 
 /** Runs the application's work under a hold, and releases the hold with the work's outcome. */
 final class Tasks {
-    /** Two conversions of one {@code Instant} to the {@link Clock} differ by less than this. */
-    private static final long SAME_DEADLINE = 10 * Clock.MILLISECOND;
-
     private Tasks() {}
 
     /** Implements {@link NamedLock#callWithLock} for a hold that has been granted. */
@@ -114,7 +111,6 @@ final class Tasks {
         if (returned instanceof CompletableFuture<?> original
                 && (isFromJdk || original instanceof RequestFuture || original instanceof ReturnedFuture)) {
             ReturnedFuture<Object> result = new ReturnedFuture<>((CompletableFuture<Object>) original);
-            failAtDeadline(hold, result::deliver);
             releaseAfter(hold, work, result::deliver);
             return (T) result;
         }
@@ -173,7 +169,6 @@ final class Tasks {
             RequestFuture<T> future) {
         hold.registerTask(null);
         hold.user = Thread.currentThread();
-        failAtDeadline(hold, future::deliver);
         CompletionStage<T> stage;
         try {
             stage = Objects.requireNonNull(Scope.call(hold, work::apply), "the work returned no stage");
@@ -181,20 +176,6 @@ final class Tasks {
             stage = CompletableFuture.failedStage(e);
         }
         releaseAfter(hold, stage, future::deliver);
-    }
-
-    /**
-     * Fails the caller's future at the hold's own deadline. An inherited deadline is left to the
-     * enclosing task, which would take the failure for the end of its work and release its lock.
-     */
-    private static <T> void failAtDeadline(SessionHold hold, BiConsumer<T, Throwable> caller) {
-        hold.at(hold.ownDeadline, () -> {
-            if (!hold.isClosed() && hold.inherited.deadline() - SAME_DEADLINE > hold.ownDeadline) {
-                End loss = hold.loss();
-                Throwable error = loss == null ? hold.deadlineError() : lossOf(hold, loss, null);
-                Threads.spawn(() -> caller.accept(null, error));
-            }
-        });
     }
 
     /** Releases a hold when its work completes, and then passes on the caller's result. */
