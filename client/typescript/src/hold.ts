@@ -68,9 +68,9 @@ export interface Hold extends AsyncDisposable {
    * aborted, the release continues in the background. It reports the result in the options, or else
    * that of `setResult`. If the options are invalid, the call rejects and the hold continues.
    *
-   * Without a `signal` of its own, the call waits for the cluster until the `signal` or `deadline` of
-   * the acquisition aborts, or the deadline of a calling block passes, but for at least 100 ms. It then
-   * resolves, and the release continues in the background.
+   * Without a `signal` of its own, the call waits for the cluster until the `deadline` of the
+   * acquisition or of a calling block passes, but for at least 100 ms. It then resolves, and the
+   * release continues in the background.
    */
   release(options?: CallOptions & ResultOptions): Promise<void>;
   /**
@@ -166,6 +166,11 @@ export abstract class BaseHold implements Hold {
     this.#signal = signal;
     this.#deadline = deadline;
     if (deadline && !this.#endReason) this.#onDeadline = onAbort(deadline, () => this.interrupt(deadline.reason));
+  }
+
+  /** Whether a block is running under the hold. */
+  get isInBlock(): boolean {
+    return false;
   }
 
   /** The deadlines that limit the work. */
@@ -264,7 +269,7 @@ export abstract class BaseHold implements Hold {
     void context.background(sent);
     using scope = survivesClose ? context.limit(new Scope(signal, undefined, abortError)) : context.scope(signal);
     if (scope.aborted) await context.lifecycle.refuse(scope.reason);
-    const limits = signal ? inheritedDeadlines() : [...inheritedDeadlines(), ...this.limits];
+    const limits = signal ? inheritedDeadlines() : [...inheritedDeadlines(), ...(this.isInBlock ? this.limits : this.deadlines)];
     if (limits.length === 0) return await abortable(sent, scope);
     await context.releases.awaitUntil(sent, scope, limits, (error) => this.warnIfUnconfirmed(error));
   }

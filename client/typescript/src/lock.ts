@@ -157,7 +157,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     return this.#id;
   }
 
-  get isInBlock(): boolean {
+  override get isInBlock(): boolean {
     return this.#isInBlock;
   }
 
