@@ -20,10 +20,6 @@ const (
 	// parkedHedgeDelay is how long a parked session waits for its node before it looks for another.
 	parkedHedgeDelay = 500 * time.Millisecond
 
-	// exitWindow is how long after Close a disconnect counts as the exit of the process, even if a
-	// proxy could have caused it.
-	exitWindow = time.Second
-
 	// maxOriginLen is the maximum length of CloseOnDisconnect.Origin.
 	maxOriginLen = 128
 
@@ -42,9 +38,9 @@ var (
 //
 // Closing a connection frees all locks, so even a failed one stays open until the work has ended.
 type parkedSession struct {
-	s           *Session
-	proxyWindow time.Duration // see wire.CloseOnDisconnect
-	turn        chan struct{} // semaphore that guards the fields below, and is held during I/O
+	s         *Session
+	isOverdue bool          // see Session.park
+	turn      chan struct{} // semaphore that guards the fields below, and is held during I/O
 
 	ref      wire.Ref
 	lastSeq  uint64
@@ -67,9 +63,7 @@ func (s *Session) park(ctx context.Context, isOverdue bool) error {
 	defer cancel()
 	p := &parkedSession{
 		s: s, turn: make(chan struct{}, 1), working: make(map[*Lock]bool), released: make(map[*Lock]bool),
-	}
-	if !isOverdue {
-		p.proxyWindow = exitWindow
+		isOverdue: isOverdue,
 	}
 	// A concurrent Close must not return, and let the process exit, before the request is sent.
 	s.c.tasks.running.Begin()
@@ -231,10 +225,9 @@ func (p *parkedSession) closeOnDisconnect() *wire.CloseOnDisconnect {
 		delayed[l.token] = delayed[l.token] || l.req.msg.Delay > 0
 	}
 	m := &wire.CloseOnDisconnect{ID: p.nextID(), Session: p.ref}
-	if len(p.working) > 0 { // otherwise any disconnect may close the session
+	if p.isOverdue && len(p.working) > 0 { // otherwise any disconnect may close the session
 		// A custom connection may have no address, and an empty origin would skip the check.
 		m.Origin = cmp.Or(locktypes.FitText(fmt.Sprint(p.link.conn.LocalAddr()), maxOriginLen), "unknown")
-		m.ProxyWindow = p.proxyWindow
 	}
 	for _, l := range p.holds {
 		o := l.releaseOptions()

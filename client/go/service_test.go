@@ -251,12 +251,13 @@ func TestCloseKeepsHandleUntilUnlockOrExit(t *testing.T) {
 	})
 }
 
-func TestDisconnectBehindProxyCountsOnlyRightAfterClose(t *testing.T) {
+func TestDisconnectBehindProxyCountsUnlessWorkIsOverdue(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		closeAndDisconnect := func(name string, closeClient func(*client.Client, context.Context) error) {
 			c, p := env.newProxiedClient("a")
 			mustLock(t, c, name)
 			_ = closeClient(c, endedContext(t))
+			time.Sleep(2 * time.Second)
 			p.disconnect()
 		}
 		closeAndDisconnect("closed", (*client.Client).Close)

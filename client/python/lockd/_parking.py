@@ -31,8 +31,6 @@ from .errors import Error, Unavailable
 from .wire import Fields
 
 _MAX_CONCURRENT_RELEASES = 256  # they must fit in the request window
-# Behind a proxy, a disconnect is no evidence of an exit. The exit hook repeats the request instead.
-_PROXY_WINDOW = 0
 _EXIT_TIMEOUT = 1  # maximum number of seconds by which parked sessions delay the exit
 
 _descriptors: dict[int, SessionState] = {}  # the parked sockets
@@ -51,8 +49,9 @@ class _CloseOnDisconnect(Call):
             _descriptors[socket.dup(conn.socket.fileno())] = self._session
             host, port, *_ = conn.socket.getsockname()
             self._origins[conn] = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        # Behind a proxy, a disconnect is no evidence of an exit, so the exit hook repeats the request.
         # The origin of a connection that is already closed matches no address.
-        proxy_check = [] if _threads.is_exiting() else [self._origins.get(conn, "0.0.0.0:0"), _PROXY_WINDOW]
+        proxy_check = [] if _threads.is_exiting() else [self._origins.get(conn, "0.0.0.0:0")]
         return [*super().message(request_id, conn), *proxy_check]
 
 

@@ -169,24 +169,23 @@ class ShutdownTest(test_exit.ProgramTest):
         (message,) = logs.output
         self.assertRegex(message, f"still held.*{self.name}")
 
-    def test_proxy_window_is_zero(self) -> None:
-        def window(end: Callable[[lockd.Client, lockd.Lock], object]) -> object:
+    def test_close_under_work_states_its_origin(self) -> None:
+        def check(end: Callable[[lockd.Client, lockd.Lock], object]) -> None:
             client = lockd.Client(ttl=600, timeout=TIMEOUT)
             lock = client.lock(self.name)
             with mock.patch.object(Connection, "send", autospec=True, side_effect=Connection.send) as send:
                 end(client, lock)
             self.assertRaises(lockd.Lost, lock.release)
-            *_, origin, window = next(c.args[2] for c in send.call_args_list if c.args[1] == wire.CLOSE_ON_DISCONNECT)
+            *_, origin = next(c.args[2] for c in send.call_args_list if c.args[1] == wire.CLOSE_ON_DISCONNECT)
             self.assertRegex(origin, r"^127\.0\.0\.1:[1-9]")
-            return window
 
         def close_in_block(client: lockd.Client, lock: lockd.Lock) -> None:
             lock.__enter__()
             client.close()
 
-        self.assertEqual(window(lambda client, _: client.close()), 0)
-        self.assertEqual(window(lambda client, _: client.shutdown(0)), 0)
-        self.assertEqual(window(close_in_block), 0)
+        check(lambda client, _: client.close())
+        check(lambda client, _: client.shutdown(0))
+        check(close_in_block)
 
     def test_exit_frees_the_locks_of_a_closed_client_behind_a_proxy(self) -> None:
         self.assert_freed_at_death(

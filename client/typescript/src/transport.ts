@@ -187,7 +187,7 @@ export class Transport {
   closeOnDisconnect(fields: readonly Value[], isExiting: boolean): void {
     for (const connection of this.connections) this.#parked.add(connection);
     for (const connection of this.#parked) {
-      const proxy = isExiting ? [] : [connection.origin, 0];
+      const proxy = isExiting ? [] : [connection.origin];
       connection.send(Type.CloseOnDisconnect, [++this.#lastId, null, ...fields, ...proxy]);
       connection.unref();
     }

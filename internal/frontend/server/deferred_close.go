@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,15 +31,9 @@ const (
 type deferredClose struct {
 	releases []wire.Message
 	close    wire.Message // nil if the client has requested nothing
-
-	since       time.Time // arrival of the connection's first request
-	isProxied   bool
-	proxyWindow time.Duration
+	// isProxied means that a disconnect is no evidence of an exit, because a proxy can cause it.
+	isProxied bool
 }
-
-// meansExit reports whether a disconnect at this time is evidence that the client's process has
-// ended. A proxy also closes connections when it restarts.
-func (d *deferredClose) meansExit() bool { return !d.isProxied || time.Since(d.since) < d.proxyWindow }
 
 // isSameAddress reports whether origin, which a client has written in its language's notation, is
 // the address of peer.
@@ -63,7 +56,7 @@ func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *result)
 		return nil, res
 	}
 	d := deferredClose{
-		close: closeRequest, since: cmp.Or(c.deferred.since, time.Now()), proxyWindow: req.ProxyWindow,
+		close:     closeRequest,
 		isProxied: req.Origin != "" && !isSameAddress(req.Origin, c.NetConn().RemoteAddr()),
 	}
 	for i, h := range req.Holds {
@@ -112,10 +105,7 @@ func (c *client) runDeferredClose(ctx context.Context, readErr error) {
 	}
 	defer c.server.deferredReleases.Add(-int64(len(c.deferred.releases)))
 	closedByClient := errors.Is(readErr, errGoodbye) || conn.IsClosedByPeer(readErr)
-	if !closedByClient || c.CloseReason() != nil {
-		return
-	}
-	if !c.deferred.meansExit() {
+	if !closedByClient || c.CloseReason() != nil || c.deferred.isProxied {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, deferredCloseTimeout)

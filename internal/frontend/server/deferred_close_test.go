@@ -121,26 +121,16 @@ func TestCloseOnDisconnect(t *testing.T) {
 			c.disconnect()
 			c.wantHeld()
 		},
-		"has no time limit without a proxy": func(c *exitingClient) {
+		"applies if the origin is the peer": func(c *exitingClient) {
 			c.request.Origin = c.conn.LocalAddr().String()
 			c.call(c.request, wire.OK)
 			c.settle()
 			c.disconnect()
 			c.wantFreed(locktypes.Interrupted)
 		},
-		"applies within the window of a proxy": func(c *exitingClient) {
-			c.request.Origin, c.request.ProxyWindow = "10.0.0.7:50412", 1500*time.Millisecond
+		"is dropped behind a proxy": func(c *exitingClient) {
+			c.request.Origin = "10.0.0.7:50412"
 			c.call(c.request, wire.OK)
-			c.settle()
-			c.disconnect()
-			c.wantFreed(locktypes.Interrupted)
-		},
-		"is dropped after the window of a proxy": func(c *exitingClient) {
-			c.request.Origin, c.request.ProxyWindow = "10.0.0.7:50412", 1500*time.Millisecond
-			for range 2 { // the second request must not restart the window
-				c.call(c.request, wire.OK)
-				c.settle()
-			}
 			c.disconnect()
 			c.wantHeld()
 		},

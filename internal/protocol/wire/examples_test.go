@@ -138,7 +138,7 @@ func examples() []wire.Message {
 		&wire.CloseOnDisconnect{ID: 16, Session: ref, Holds: []wire.FinalRelease{{
 			Name: "jobs/nightly", Token: token,
 			Options: []wire.Option{{Tag: locktypes.TagOutcome, Number: uint64(locktypes.Interrupted), Droppable: true}},
-		}}, Origin: "10.0.0.7:50412", ProxyWindow: time.Second},
+		}}, Origin: "10.0.0.7:50412"},
 		&wire.History{ID: 13, Name: "jobs/nightly"},
 		&wire.Top{ID: 14, Limit: 20},
 		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: filledID(0xc2), Index: 1309, Position: 1},

@@ -66,11 +66,8 @@ type CloseOnDisconnect struct {
 	Options []Option       `wire:"32"`  // options of the Close
 
 	// Origin is the local address of the client's socket, as IP:port. If the node sees another
-	// address, a proxy may close the connection while the process lives. Empty skips this check.
+	// address, it ignores the disconnect, which a proxy may have caused. Empty skips this check.
 	Origin string `wire:"128" optional:"true"`
-	// ProxyWindow is how long a disconnect still counts if Origin differs. It starts with the
-	// connection's first CloseOnDisconnect.
-	ProxyWindow time.Duration `optional:"true"`
 }
 
 // Type returns [TypeCloseOnDisconnect].

@@ -27,8 +27,6 @@ final class Lifecycle {
     private static final long NODE_TIMEOUT = 500 * Clock.MILLISECOND;
     /** The wait for the cluster if no release depends on it, or if the JVM is exiting. */
     private static final long SHORT_TIMEOUT = Clock.SECOND;
-    /** The time after {@code close} in which a proxy's disconnect counts as the process's exit. */
-    private static final long PROXY_WINDOW = Clock.SECOND;
     private static final long WARNING_DELAY = 2 * Clock.SECOND;
     /** The parked clients, and the times after which their connections have no purpose. */
     private static final Map<Engine, Long> PARKED = new ConcurrentHashMap<>();
@@ -278,9 +276,8 @@ final class Lifecycle {
         engine.transport.keepConnectionsOpen();
         closeOnDisconnect = Rpc.sendOnEachLink(engine, () -> {
             boolean isOverdue = session.holds.all().anyMatch(terms.get().isAwaited.and(this::canEnd));
-            boolean mayKeepWorking = isOverdue || (hasOpenHolds() && !Jvm.isExiting()); // hooks can run for long
             return Request.closeOnDisconnect(session.ref(), session.holds.finalReleases(),
-                    mayKeepWorking ? engine.transport.localAddress() : "", isOverdue ? 0 : PROXY_WINDOW);
+                    isOverdue ? engine.transport.localAddress() : "");
         }, answer -> closeOnDisconnect = null);
     }
 

@@ -69,11 +69,11 @@ public final class Request {
     }
 
     /** Returns a CloseOnDisconnect. The Close covers the releases that do not fit. */
-    public static Request closeOnDisconnect(Ref session, List<FinalRelease> releases, String origin, long proxyWindow) {
+    public static Request closeOnDisconnect(Ref session, List<FinalRelease> releases, String origin) {
         List<?> listed = releases.stream().limit(MAX_FINAL_RELEASES)
                 .map(hold -> List.of(hold.name, hold.token, options(hold.result, hold.lost))).toList();
         boolean lost = releases.stream().skip(MAX_FINAL_RELEASES).anyMatch(FinalRelease::lost);
-        return new Request(0x2e, session.fields(), listed, options(WorkResult.unknown(), lost), origin, proxyWindow);
+        return new Request(0x2e, session.fields(), listed, options(WorkResult.unknown(), lost), origin);
     }
 
     public static Request acquire(Acquire a) {
