@@ -312,6 +312,8 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error, i
 	switch {
 	case isTimeout && d.isQueued(call):
 		e = &Error{Code: uint16(wire.TimedOut), Known: true, Err: wrapBoth(ErrNotAcquired, cause)}
+	case isTimeout && call.isEmbargoed && call.lastErr == nil && d.isConnected():
+		e.Err = wrapBoth(cause, codeError(wire.Embargo, ""))
 	case call.lastErr != nil:
 		*e = *call.lastErr
 		e.Known, e.Err = !call.sent, wrapBoth(cause, call.lastErr.Err)

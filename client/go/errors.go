@@ -216,6 +216,9 @@ func codeError(code wire.Code, text string) error {
 	if text == "" {
 		text = codeDetail(code)
 	}
+	if code == wire.Embargo { // the text of the sentinel would blame the network
+		return newSubError(sentinel, text)
+	}
 	if text == "" {
 		return sentinel
 	}

@@ -23,7 +23,7 @@ from ._log import log
 from ._messages import Reply
 from ._request import Request
 from ._worker import Worker
-from .errors import Closed, Error, Lost, Rejected, TimedOut, Unavailable
+from .errors import Closed, Error, Lost, Rejected, TimedOut, Unavailable, describe
 
 MAX_PENDING = 100_000  # acquisitions of one client
 # asyncio takes two steps to close an abandoned generator, and with it the block that it runs.
@@ -90,7 +90,9 @@ class AcquireJob(Job[Grant]):
         engine, request = self.worker.engine, self._request
         session, seconds = engine.current_session, round(self._time_limit(), 3)
         place = request.place
-        if session and place.queued_in is session and session.is_responsive() and not place.is_embargoed:
+        if session and place.queued_in is session and session.is_responsive():
+            if place.is_embargoed:
+                return Unavailable(f"{', '.join(request.names)}: {describe(wire.EMBARGO)}")
             return TimedOut(wire.TIMED_OUT, f"{', '.join(request.names)}: timed out after {seconds:g} s")
         return engine.timeout_error(seconds)
 

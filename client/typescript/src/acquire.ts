@@ -289,7 +289,8 @@ export class Acquisition {
 
   #deadlineError(reason: unknown): unknown {
     const kind = this.#timeoutKind;
-    const cause = kind === "busy" ? "the lock is in use" : this.#context.unavailable().message;
+    const failure = () => (this.#isEmbargoed ? wireError(Code.Embargo) : this.#context.unavailable());
+    const cause = kind === "busy" ? "the lock is in use" : failure().message;
     return deadlineError(reason, `${this.#names.join(", ")}: ${cause}`, kind);
   }
 

@@ -394,7 +394,7 @@ async function handleRequest(request: Request): Promise<void> {
         ...describeBreak(error.cause),
       });
     else if (error instanceof DOMException)
-      write({ id, error: abortName(request, error), kind: Reflect.get(error, "kind") });
+      write({ id, error: abortName(request, error), kind: Reflect.get(error, "kind"), message: error.message });
     else if (error === WORK_FAILED) write({ id, error: "failed" });
     else throw error;
   } finally {

@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -82,6 +83,8 @@ func embargoIsNotBusy(fx *fixture) {
 	waiting := lock("a")
 	waiting.WaitMillis = new(100)
 	for _, r := range []Request{nonBlocking(lock("a")), waiting, work("a")} {
-		checkEqual(fx, "class of the error", d.next(d.send(r), "").Kind, "unavailable")
+		resp := d.next(d.send(r), "")
+		checkEqual(fx, "class of the error", resp.Kind, "unavailable")
+		checkEqual(fx, "the cause is in "+resp.Message, strings.Contains(resp.Message, "restored"), true)
 	}
 }

@@ -134,8 +134,10 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             return new UnavailableException(overloadMessage(limit));
         }
         boolean isQueued = command != null && command.hasWaited() && grant == null;
-        boolean isInUse = isQueued && !isEmbargoed && engine.transport.isResponsive();
-        return isInUse ? notAcquired(Codes.TIMED_OUT, "") : engine.unavailable(subject.get(), limit);
+        if (!isQueued || !engine.transport.isResponsive()) {
+            return engine.unavailable(subject.get(), limit);
+        }
+        return isEmbargoed ? Codes.rejection(subject.get(), Codes.EMBARGO, "") : notAcquired(Codes.TIMED_OUT, "");
     }
 
     @Override
