@@ -488,11 +488,12 @@ class AsyncClient(BaseClient):
         return AsyncLeasedLock(self._worker, await new_job().async_result())
 
 
-async def _wait_for_release(job: ReleaseJob) -> None:
-    if job.limiting_blocks:
-        with postponing_deadlines(job.limiting_blocks):
-            await job.raw_result()
-    else:
+def _wait_for_release(job: ReleaseJob) -> Coroutine[Any, Any, None]:
+    return _wait_despite_deadlines(job) if job.limiting_blocks else job.raw_result()
+
+
+async def _wait_despite_deadlines(job: ReleaseJob) -> None:
+    with postponing_deadlines(job.limiting_blocks):
         await job.raw_result()
 
 

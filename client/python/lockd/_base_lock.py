@@ -16,7 +16,6 @@ from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import SHUTDOWN_MESSAGE, Grant
 from ._job import Job
-from ._lifecycle import Phase
 from ._lock_jobs import ReleaseJob
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
@@ -222,7 +221,7 @@ class BaseLock:
 
     def _has_stopped_in_time(self, exc: BaseException | None) -> bool:
         """Return whether a leader's function has finished while a shutdown was waiting for it."""
-        if not self._runs_function or isinstance(exc, (Lost, Closed)) or self._worker.lifecycle.phase >= Phase.STOPPING:
+        if not self._runs_function or isinstance(exc, (Lost, Closed)) or self._worker.lifecycle.is_stopping:
             return False
         return str(self._grant.shared_error()) == SHUTDOWN_MESSAGE and not self._grant.find_expiry()
 

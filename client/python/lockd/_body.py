@@ -7,7 +7,7 @@ import contextlib
 import contextvars
 import sys
 import weakref
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from . import wire
@@ -27,22 +27,26 @@ _cancellations: weakref.WeakKeyDictionary[asyncio.Task[Any], int] = weakref.Weak
 class Body:
     """The running body of an async with block."""
 
+    canceled = False  # by the end of the hold
+    interrupted_wait: Error | None = None  # of a nested request at the deadline
+    released_by_itself = False
+    _cancellations = 0
+    _is_postponed = False  # whether the task is waiting for a nested release
+    _limited_by: Sequence[Grant] = ()  # the holds at whose deadlines this body cancels its task
+    _timer: asyncio.Handle | None = None  # set until the deadline has canceled the task
+
     def __init__(self, grant: Grant) -> None:
         self.grant = grant
-        self.canceled = False  # by the end of the hold
-        self.interrupted_wait: Error | None = None  # of a nested request at the deadline
-        self._cancellations = 0
-        self._is_postponed = False  # whether the task is waiting for a nested release
-        self._timer: asyncio.Handle | None = None  # set until the deadline has canceled the task
-        self.released_by_itself = False
         self._task: asyncio.Task[Any] | None = current_task()
         self._cancellations_at_entry = _count_cancellations(self._task)
         self._task.add_done_callback(self._warn)
         outer = _running_bodies()
         _enclosing.set((*outer, self))
-        # asyncio forwards the cancellation of an enclosing body. A second one would hit the cleanup.
-        self._limited_by = [hold for hold in grant.limited_by if all(body.grant is not hold for body in outer)]
-        due = earliest_due(grant.own_due, self._limited_by) if self._limited_by else grant.own_due
+        due = grant.own_due
+        if grant.limited_by:
+            # asyncio forwards the cancellation of an enclosing body. A second one would hit the cleanup.
+            self._limited_by = [hold for hold in grant.limited_by if all(body.grant is not hold for body in outer)]
+            due = earliest_due(due, self._limited_by)
         if due != wire.FOREVER and not any(b._task is self._task and b.grant.own_due <= due for b in outer):
             self._timer = self._task.get_loop().call_later((due - wire.now()) / wire.SECOND, self._expire)
 

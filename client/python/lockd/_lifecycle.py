@@ -18,8 +18,10 @@ class Phase(enum.IntEnum):
 
 
 class Lifecycle:
-    """Any thread or signal handler may use it, because its lists only grow."""
+    """Any thread or signal handler may use it, because its lists only grow and its flags stay set."""
 
+    has_shutdown = False  # whether a shutdown is in progress or has closed the client
+    is_stopping = False  # whether the phase is STOPPING or later
     closer: Caller | None = None  # the caller of close, whose blocks are not waited for
     abnormal = False  # whether the work under unreleased handles counts as interrupted
 
@@ -30,16 +32,16 @@ class Lifecycle:
     def phase(self) -> Phase:
         return max(self._phases)
 
-    @property
-    def has_shutdown(self) -> bool:
-        """Whether a shutdown is in progress or has closed the client."""
-        return Phase.DRAINING in self._phases
-
     def advance(self, phase: Phase) -> bool:
         """Enter a phase and return True, unless the client has already reached or passed it."""
-        if is_new := self.phase < phase:
-            self._phases.append(phase)
-        return is_new
+        if self.phase >= phase:
+            return False
+        self._phases.append(phase)
+        if phase == Phase.DRAINING:
+            self.has_shutdown = True
+        else:
+            self.is_stopping = True
+        return True
 
     def limit(self, seconds: float) -> None:
         """Set the deadline, unless there is an earlier one."""

@@ -102,14 +102,14 @@ class AcquireJob(Job[Grant]):
         due = math.inf if request.due == wire.FOREVER else request.due
         return min(request.timeout or math.inf, (due - request.created_at) / wire.SECOND)
 
-    def _rejection(self) -> Error | None:
+    def _rejection(self, due: int) -> Error | None:
         """Return the error of a request that must not be sent."""
         engine, request = self.worker.engine, self._request
         if engine.lifecycle.has_shutdown and not is_needed(request, engine):
             return Closed(SHUTDOWN_MESSAGE)
         if len(engine.acquisitions) >= MAX_PENDING:
             return Unavailable(f"{', '.join(request.names)}: overloaded: {MAX_PENDING} requests are already waiting")
-        if request.due != wire.FOREVER and request.due <= wire.now():
+        if due != wire.FOREVER and due <= wire.now():
             return Unavailable(f"{', '.join(request.names)}: the deadline passed before the request was sent")
         return None
 
@@ -121,11 +121,12 @@ class AcquireJob(Job[Grant]):
 
     def _start(self) -> None:
         engine, request = self.worker.engine, self._request
-        if error := self._rejection():
+        due = request.due
+        if error := self._rejection(due):
             self._future.set_exception(error)
             return
         engine.acquisitions[self] = request
-        if request.timeout or request.due != wire.FOREVER:
+        if request.timeout or due != wire.FOREVER:
             self._start_timer()
         session = engine.live_session()
         is_simple = request.is_ordinary() and not engine.releases.pending and not _telemetry.is_traced()

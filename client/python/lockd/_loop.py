@@ -166,5 +166,6 @@ async def wait_for_future(future: Future[T], timeout: float | None = None) -> bo
     finally:
         if timer:
             timer.cancel()
-        future.remove_done_callback(callback)
-    return future.done()
+        if not (is_done := future.done()):
+            future.remove_done_callback(callback)
+    return is_done

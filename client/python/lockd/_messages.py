@@ -143,7 +143,9 @@ class Reply(NamedTuple):
 def decode_reply(fields: Fields) -> Reply:
     """Like decode, but faster."""
     request_id, log_index, clock, outcome = fields[:4]
-    return tuple.__new__(Reply, (request_id, log_index, clock, Outcome._make(outcome[:_OUTCOME_SIZE])))
+    if len(outcome) < _OUTCOME_SIZE:
+        raise TypeError("the outcome has too few fields")
+    return tuple.__new__(Reply, (request_id, log_index, clock, tuple.__new__(Outcome, outcome[:_OUTCOME_SIZE])))
 
 
 class Failure(NamedTuple):

@@ -116,8 +116,11 @@ class Origin:
 
 def limiting_blocks() -> list[Grant]:
     """Return the holds of the running blocks whose deadlines apply to the current code."""
-    entered = _entered.get()
-    return [grant for grant, _ in entered if grant.entries > 0 and grant.due != wire.FOREVER and not grant.inherited]
+    blocks = []
+    for grant, _ in _entered.get():
+        if grant.entries > 0 and grant.due != wire.FOREVER and not grant.inherited:
+            blocks.append(grant)
+    return blocks
 
 
 @contextlib.contextmanager

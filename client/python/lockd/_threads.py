@@ -256,7 +256,7 @@ def calling_task() -> asyncio.Task[Any] | None:
 
     The thread's current task is not enough, because other greenlets run while a task waits.
     """
-    task = asyncio.current_task() if in_event_loop() else None
+    task = asyncio.current_task(loop) if (loop := asyncio._get_running_loop()) else None
     if not task or "greenlet" not in sys.modules or not (root := getattr(task.get_coro(), "cr_frame", None)):
         return task
     frame: FrameType | None = sys._getframe(1)

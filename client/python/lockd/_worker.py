@@ -128,10 +128,11 @@ class _Runner:
         """
         if self._pid != os.getpid():
             raise Closed(FORKED_MESSAGE)
-        _green.open_main_mailbox()
+        if "greenlet" in sys.modules:
+            _green.open_main_mailbox()
         context = _telemetry.engine_context()
         with self._mutex:
-            if self._lifecycle.phase >= Phase.STOPPING or sys.is_finalizing():
+            if self._lifecycle.is_stopping or sys.is_finalizing():
                 raise Closed(CLOSED_MESSAGE)
             self._loop = self._loop or self._start()
             if not self._loop.post(action, context):  # a signal handler has closed the client
