@@ -140,7 +140,9 @@ func (q *Queue[T]) admitLocked() bool {
 		q.window.admitUnlimited()
 		return true
 	}
-	return q.stopped || q.window.admit(q.now.Before(q.light[0].until), q.bypassed)
+	// A flow must not lose its share by waiting. The batches would shrink just as the load peaks.
+	atLeast := max(q.bypassed, maxBypassItems*q.backlog.flows)
+	return q.stopped || q.window.admit(q.now.Before(q.light[0].until), atLeast)
 }
 
 func (q *Queue[T]) hasCapacityLocked() bool { return q.stopped || q.inFlight < maxInFlight }

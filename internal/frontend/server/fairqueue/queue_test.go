@@ -225,6 +225,28 @@ func TestManyFlowsDoNotStarvePipeliner(t *testing.T) {
 	}
 }
 
+// Each of the flows counts as light, and would otherwise shrink the window for all of them.
+func TestWaitingFlowsKeepTheirBypassShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, flows, largest := newTestQueue(), make([]Flow[string], 20), 0
+		for round := range 100 {
+			for i := range flows {
+				for flows[i].outstanding < maxLightItems {
+					q.push("", &flows[i], "", 1)
+				}
+			}
+			if round >= 70 {
+				largest = max(largest, q.window.inFlight+q.bypassed)
+			}
+			time.Sleep(time.Millisecond)
+			q.commit()
+		}
+		if want := len(flows) * maxBypassItems / 2; largest < want {
+			t.Errorf("up to %d items were in flight, want at least %d", largest, want)
+		}
+	})
+}
+
 // TestItemDoesNotOvertakeDispatch pushes an item after the previous item of its flow has left the
 // queue, but before the callback has processed it.
 func TestItemDoesNotOvertakeDispatch(t *testing.T) {

@@ -57,9 +57,9 @@ const (
 // admit adds an item to the window if there is capacity, and reports whether it did. It always
 // admits an item to an empty window. If shared is true, a light flow is active.
 //
-// The window holds at least as many items as currently bypass it. Otherwise a producer could take
-// almost all of the throughput by spreading its items over many flows.
-func (w *window) admit(shared bool, bypassed int) bool {
+// The window holds atLeast items, which must cover those that currently bypass it. Otherwise a
+// producer could take almost all of the throughput by spreading its items over many flows.
+func (w *window) admit(shared bool, atLeast int) bool {
 	limit := max(w.size, int(w.base/latencyPerItem), minWindow)
 	if !shared {
 		limit *= unsharedFactor
@@ -67,7 +67,7 @@ func (w *window) admit(shared bool, bypassed int) bool {
 	switch {
 	case w.state == draining && w.inFlight == 0:
 		w.state, w.measuredAt = measuring, time.Now()
-	case w.state != open, w.inFlight >= max(limit, bypassed):
+	case w.state != open, w.inFlight >= max(limit, atLeast):
 		return false
 	}
 	w.inFlight++
