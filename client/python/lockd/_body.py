@@ -44,7 +44,7 @@ class Body:
         _enclosing.set((*outer, self))
         due = grant.own_due
         if grant.limited_by:
-            # asyncio forwards the cancellation of an enclosing body. A second one would hit the cleanup.
+            # asyncio forwards an enclosing body's cancellation. A second would hit the cleanup.
             self._limited_by = [hold for hold in grant.limited_by if all(body.grant is not hold for body in outer)]
             due = earliest_due(due, self._limited_by)
         if due != wire.FOREVER and not any(b._task is self._task and b.grant.own_due <= due for b in outer):

@@ -18,7 +18,7 @@ class Phase(enum.IntEnum):
 
 
 class Lifecycle:
-    """Any thread or signal handler may use it, because its lists only grow and its flags stay set."""
+    """Any thread or signal handler may use it, because no change is ever undone."""
 
     has_shutdown = False  # whether a shutdown is in progress or has closed the client
     is_stopping = False  # whether the phase is STOPPING or later

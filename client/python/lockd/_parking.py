@@ -49,7 +49,7 @@ class _CloseOnDisconnect(Call):
             _descriptors[socket.dup(conn.socket.fileno())] = self._session
             host, port, *_ = conn.socket.getsockname()
             self._origins[conn] = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        # Behind a proxy, a disconnect is no evidence of an exit, so the exit hook repeats the request.
+        # Behind a proxy, a disconnect does not prove an exit, so the exit repeats the request.
         # The origin of a connection that is already closed matches no address.
         proxy_check = [] if _threads.is_exiting() else [self._origins.get(conn, "0.0.0.0:0")]
         return [*super().message(request_id, conn), *proxy_check]

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import contextvars
 import sys
-import time
 import unittest
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

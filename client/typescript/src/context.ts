@@ -127,7 +127,9 @@ export class Context {
   async call<T>(signal: Signal | undefined, run: (scope: Scope) => Promise<T>): Promise<T> {
     using scope = this.scope(signal);
     if (this.closing.aborted) await this.lifecycle.refuse(scope.reason);
-    using _ = onAnyAbort(inheritedDeadlines(), (reason) => scope.abort(deadlineError(reason, this.unavailable().message)));
+    using _ = onAnyAbort(inheritedDeadlines(), (reason) =>
+      scope.abort(deadlineError(reason, this.unavailable().message)),
+    );
     return await run(scope);
   }
 

@@ -269,7 +269,9 @@ export abstract class BaseHold implements Hold {
     void context.background(sent);
     using scope = survivesClose ? context.limit(new Scope(signal, undefined, abortError)) : context.scope(signal);
     if (scope.aborted) await context.lifecycle.refuse(scope.reason);
-    const limits = signal ? inheritedDeadlines() : [...inheritedDeadlines(), ...(this.isInBlock ? this.limits : this.deadlines)];
+    const limits = signal
+      ? inheritedDeadlines()
+      : [...inheritedDeadlines(), ...(this.isInBlock ? this.limits : this.deadlines)];
     if (limits.length === 0) return await abortable(sent, scope);
     await context.releases.awaitUntil(sent, scope, limits, (error) => this.warnIfUnconfirmed(error));
   }
