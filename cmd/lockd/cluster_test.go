@@ -53,7 +53,10 @@ func TestClusterJoin(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		clitest.WaitFor(t, name+" to listen", func() bool { return s.Addresses().HTTP != "" })
+		clitest.WaitFor(t, name+" to gossip", func() bool { // the HTTP port opens earlier
+			members, _ := s.GossipMembers()
+			return len(members) > 0
+		})
 		return s.Addresses().HTTP
 	}
 	var firstConfig, secondConfig lockd.Config

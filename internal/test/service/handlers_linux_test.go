@@ -2,7 +2,9 @@ package service_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -68,6 +70,10 @@ func checkHandler(t *testing.T, command []string) {
 	wantLost(http.StatusInternalServerError)
 
 	node.Signal(0, syscall.SIGSTOP)
+	await(t, "the pause", func() bool { // the node runs until one of its threads takes the signal
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", node.PID(0)))
+		return err == nil && strings.Contains(string(status), "(stopped)")
+	})
 	send("free")(http.StatusServiceUnavailable)
 	node.Signal(0, syscall.SIGCONT)
 	await(t, "the recovery", func() bool { return r.charge("free") == http.StatusNoContent })

@@ -149,11 +149,15 @@ class DeadlineTest {
         Lease lease = client.getLock("lease").deadline(soon()).lease(Fixtures.LONG);
         FencedLock view = client.getLock("view").deadline(soon()).asLock();
         view.lock();
-        client.getLock("future").deadline(soon()).withLockAsync(hold -> CompletableFuture.runAsync(
-                node::disconnect)).get();
+        try {
+            // Unlike get, join ignores the interrupt that the view's thread receives at its deadline.
+            client.getLock("future").deadline(soon()).withLockAsync(hold -> CompletableFuture.runAsync(
+                    node::disconnect)).join();
+        } finally {
+            view.unlock();
+        }
         handle.release();
         lease.release();
-        view.unlock();
         node.reconnect();
         assertTrue(client.getLock("handle", "lease", "view", "future").tryAcquire().isPresent());
     }
