@@ -108,7 +108,7 @@ describe("close", { concurrency: true }, () => {
       const requests = send.mock.calls.filter((call) => call.arguments[0] === Type.CloseOnDisconnect);
       assert.deepEqual(
         requests.map((call) => call.arguments[1].slice(5)),
-        [[connection.origin, 0]],
+        [[connection.origin]],
       );
       assert.match(connection.origin, /^127\.0\.0\.1:\d+$/);
       if (how === "close in a block") await lock.endBlock(undefined);

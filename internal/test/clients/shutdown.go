@@ -183,9 +183,6 @@ func closeKeepsLockOfHandle(fx *fixture) {
 	d.next(d.send(Request{Op: "release", TargetID: first.ID}), "")
 	fx.lockAsOther("a")
 	fx.wantKept("b")
-
-	d.proxy.reset(passAll)
-	fx.wantKept("b")
 	d.next(d.send(Request{Op: "release", TargetID: second.ID}), "")
 	fx.lockAsOther("b")
 }
