@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 )
@@ -50,12 +51,16 @@ func callersHoldTogether(fx *fixture) {
 // their number, it also logs the client's CPU time per grant, relative to bursts of 100.
 func burstIsServed(fx *fixture) {
 	d := fx.connect(longTTL)
+	text := os.Getenv("LOCKD_CALLERS")
 	burst := func(callers int) (cpuMicros float64) {
-		resp := d.call(Request{Op: "burst", Name: "a", Count: callers})
+		id := d.send(Request{Op: "burst", Name: "a", Count: callers})
+		if text == "" {
+			fx.awaitLastGrant("a")
+		}
+		resp := d.wantSuccess(id)
 		checkEqual(fx, fmt.Sprintf("grants (first failure: %s)", resp.Kind), resp.Granted, callers)
 		return resp.CPUMicros
 	}
-	text := os.Getenv("LOCKD_CALLERS")
 	if text == "" {
 		burst(1200)
 		return
@@ -71,6 +76,20 @@ func burstIsServed(fx *fixture) {
 	}
 	fx.Logf("CPU per grant: %.0f µs with %d callers, %.0f µs with 100, ratio %.2f",
 		many/float64(callers), callers, few/float64(callers), many/few)
+}
+
+// awaitLastGrant returns when a lock has stopped changing hands. Each handover takes a commit, so a
+// long queue can outlast the time limit of one step.
+func (fx *fixture) awaitLastGrant(name string) {
+	fx.Helper()
+	for previous := uint64(0); ; {
+		time.Sleep(quietPeriod)
+		holders := fx.info(name).Holders
+		if len(holders) == 0 || holders[0].Token == previous {
+			return
+		}
+		previous = holders[0].Token
+	}
 }
 
 func slotOf(name string, slots int) Request {
