@@ -150,7 +150,7 @@ class DeadlineTest {
         FencedLock view = client.getLock("view").deadline(soon()).asLock();
         view.lock();
         try {
-            // Unlike get, join ignores the interrupt that the view's thread receives at its deadline.
+            // Unlike get, join ignores the interrupt at the view's deadline.
             client.getLock("future").deadline(soon()).withLockAsync(hold -> CompletableFuture.runAsync(
                     node::disconnect)).join();
         } finally {
