@@ -127,6 +127,7 @@ func (l *leader) step(c *Core, m Message) {
 			p.updateHasState(!b.Stateless, b.Round)
 		}
 		p.ackedRound, p.wantsCommit = max(p.ackedRound, min(b.Round, l.round)), b.WantsCommit
+		p.stopTiming(b.Round, c.now)
 		l.reads.advance(c, l)
 		l.retryStalled(c, p)
 		l.maybeTransfer(c)
@@ -283,6 +284,7 @@ func (l *leader) broadcastHeartbeat(c *Core, includeLearners bool) {
 	}
 	for _, p := range l.peers {
 		if p != l.self && (p.isVoter || includeLearners) {
+			p.startTiming(l.round, c.now)
 			l.sendHeartbeat(c, p, l.round)
 		}
 	}

@@ -156,6 +156,8 @@ type PeerStatus struct {
 	State string
 	// Heard is the time of the last contact with the peer, on the same clock as Status.Now.
 	Heard time.Duration
+	// RoundTrip is the time that the peer took to reply to a recent heartbeat, or zero.
+	RoundTrip time.Duration
 	// DiskStall is the time for which the peer has replied to heartbeats without acknowledging the
 	// entries sent to it. It is zero below 500 ms, and for a peer that is unreachable or receiving
 	// a snapshot. For the leader itself, it equals Status.DiskStall.
@@ -185,7 +187,7 @@ func (c *Core) Status() Status {
 		for _, p := range l.peers {
 			s.Peers = append(s.Peers, PeerStatus{
 				ID: p.id, Match: p.match, Next: p.next, State: p.state.String(), Heard: p.lastContact,
-				DiskStall: l.diskStall(c, p),
+				RoundTrip: p.roundTrip, DiskStall: l.diskStall(c, p),
 			})
 		}
 	}

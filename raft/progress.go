@@ -23,6 +23,11 @@ type progress struct {
 	sentCommit   Index  // last commit index sent to the peer
 	wantsCommit  bool   // the peer has requested the commit index at once
 
+	// roundTrip is the time that the peer took to acknowledge a recent heartbeat round. timedRound
+	// is the round that is being measured, or zero, and timedAt is its start.
+	roundTrip, timedAt time.Duration
+	timedRound         uint64
+
 	// awaitsReply reports that an Append is unanswered. awaitedSince is the start of that wait.
 	// Each reply to an Append restarts the wait, and so does a gap in the peer's heartbeat replies.
 	awaitsReply  bool
@@ -88,6 +93,23 @@ func (p *progress) updateMatch(i Index) {
 	p.match = max(p.match, i)
 	p.next = max(p.next, p.match+1)
 	p.window.freeUpTo(p.match)
+}
+
+// startTiming starts to measure the round trip of a heartbeat, unless one is being measured.
+func (p *progress) startTiming(round uint64, now time.Duration) {
+	if p.timedRound == 0 {
+		p.timedRound, p.timedAt = round, now
+	}
+}
+
+// stopTiming handles the reply to a heartbeat. A later round means that the timed one was lost.
+func (p *progress) stopTiming(round uint64, now time.Duration) {
+	if round == p.timedRound {
+		p.roundTrip = now - p.timedAt
+	}
+	if round >= p.timedRound {
+		p.timedRound = 0
+	}
 }
 
 // updateHasState records whether the peer's state machine was intact in the given heartbeat round.

@@ -25,8 +25,8 @@ const (
 	maxResponseDelay = time.Second
 )
 
-// monitorDisks reports disk stalls to the log and to waiting clients until ctx is done. It pauses
-// while the node is idle.
+// monitorDisks reports disk stalls to the log and to waiting clients, and round trips to the meter,
+// until ctx is done. It pauses while the node is idle.
 func (s *Server) monitorDisks(ctx context.Context) {
 	var logged []diskStall
 	var activeAt time.Time
@@ -41,6 +41,9 @@ func (s *Server) monitorDisks(ctx context.Context) {
 		}
 		sleep.For(ctx, diskCheckInterval)
 		if status, _, err := s.opts.Raft.Status(ctx); err == nil { // otherwise the node is stopping
+			for _, p := range status.Peers {
+				s.load.ReportRoundTrip(uint64(p.ID.Node), p.RoundTrip)
+			}
 			stalls := s.findStalls(&status)
 			s.handleStalls(&status, stalls)
 			logged = s.logStalls(logged, stalls)

@@ -43,9 +43,6 @@ type link struct {
 	probedAt       time.Time
 	checkTimer     *time.Timer // calls checkLiveness
 	checkScheduled bool        // checkTimer is running
-
-	heartbeatsSentAt []time.Time   // heartbeats without a response, oldest first
-	roundTrip        time.Duration // of the latest heartbeat
 }
 
 // forwardBatch holds the commands of a Forward message that was sent.
@@ -207,9 +204,6 @@ func (l *link) serve() error {
 		case *wire.LivenessResponse:
 			l.server.leaderClock.record(m.Clock)
 			l.liveness.handleResponse(m)
-			if m.Batch == heartbeatBatch {
-				l.recordHeartbeatResponse()
-			}
 		case *wire.DiskStalled:
 			l.server.notifyWaitingClients(m)
 		case *wire.KeyReply:

@@ -37,8 +37,6 @@ func (l *link) sendHeartbeats() {
 		}
 		l.mu.Lock()
 		l.expectResponseLocked()
-		l.heartbeatsSentAt = append(l.heartbeatsSentAt, time.Now())
-		heartbeat.WriteTime += l.roundTrip / 2
 		l.mu.Unlock()
 		_ = l.Send(heartbeat, true) // encoding an empty request cannot fail
 		if heartbeat.WriteTime >= slowWriteTime {
@@ -51,16 +49,6 @@ func (l *link) sendHeartbeats() {
 		case <-l.Done():
 			return
 		}
-	}
-}
-
-// recordHeartbeatResponse measures the round trip of the oldest heartbeat without a response.
-func (l *link) recordHeartbeatResponse() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.heartbeatsSentAt) > 0 {
-		l.roundTrip = time.Since(l.heartbeatsSentAt[0])
-		l.heartbeatsSentAt = l.heartbeatsSentAt[1:]
 	}
 }
 

@@ -100,8 +100,7 @@ type GetLiveness struct {
 	Batch    uint64 // request number, which the response repeats
 	Sessions []Ref  `wire:"2000"` // refs of the sessions; may be empty
 
-	// WriteTime is the time that the sender takes to receive and sync an entry. Only heartbeats
-	// set it.
+	// WriteTime is the time that the sender takes to sync an entry. Only heartbeats set it.
 	WriteTime time.Duration `optional:"true"`
 }
 

@@ -79,11 +79,18 @@ func (m *Meter) SetVoters(n int) {
 	m.quorum = quorum{voters: n}
 }
 
-// ReportWriteTime records the time that another voter currently takes to receive and sync an entry.
+// ReportWriteTime records the time that another voter currently takes to sync an entry.
 func (m *Meter) ReportWriteTime(node uint64, writeTime time.Duration, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.quorum.record(report{node, writeTime, now})
+	m.quorum.recordSync(node, writeTime, now)
+}
+
+// ReportRoundTrip records the latency of the link on which another node receives its entries.
+func (m *Meter) ReportRoundTrip(node uint64, roundTrip time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.quorum.recordRoundTrip(node, roundTrip)
 }
 
 // RecordApplied counts an applied acquisition or release from any node. Renewals do not count,

@@ -1,6 +1,7 @@
 package overload
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -15,20 +16,37 @@ type quorum struct {
 }
 
 type report struct {
-	node      uint64
-	writeTime time.Duration
-	at        time.Time
+	node                uint64
+	syncTime, roundTrip time.Duration
+	syncedAt            time.Time // arrival of syncTime
 }
 
-func (q *quorum) record(r report) {
-	q.reports = slices.DeleteFunc(q.reports, func(old report) bool {
-		return old.node == r.node || r.at.Sub(old.at) > reportLifetime
-	})
-	slower := slices.IndexFunc(q.reports, func(old report) bool { return old.writeTime > r.writeTime })
-	if slower < 0 {
-		slower = len(q.reports)
+func (r report) writeTime() time.Duration { return r.syncTime + r.roundTrip/2 }
+
+func (q *quorum) recordSync(node uint64, syncTime time.Duration, now time.Time) {
+	i := q.find(node)
+	if i < 0 {
+		i, q.reports = len(q.reports), append(q.reports, report{node: node})
 	}
-	q.reports = slices.Insert(q.reports, slower, r)
+	q.reports[i].syncTime, q.reports[i].syncedAt = syncTime, now
+	q.reports = slices.DeleteFunc(q.reports, func(r report) bool { return now.Sub(r.syncedAt) > reportLifetime })
+	q.sort()
+}
+
+// recordRoundTrip ignores a node that has not reported its disk.
+func (q *quorum) recordRoundTrip(node uint64, roundTrip time.Duration) {
+	if i := q.find(node); i >= 0 {
+		q.reports[i].roundTrip = roundTrip
+		q.sort()
+	}
+}
+
+func (q *quorum) find(node uint64) int {
+	return slices.IndexFunc(q.reports, func(r report) bool { return r.node == node })
+}
+
+func (q *quorum) sort() {
+	slices.SortFunc(q.reports, func(a, b report) int { return cmp.Compare(a.writeTime(), b.writeTime()) })
 }
 
 // writeTime returns the time that the fastest majority takes, given the time of the leader.
@@ -38,7 +56,7 @@ func (q *quorum) writeTime(leader time.Duration) time.Duration {
 		return leader
 	}
 	if len(q.reports) > needed { // another follower can replace the leader
-		leader = min(leader, q.reports[needed].writeTime)
+		leader = min(leader, q.reports[needed].writeTime())
 	}
-	return max(leader, q.reports[needed-1].writeTime)
+	return max(leader, q.reports[needed-1].writeTime())
 }
