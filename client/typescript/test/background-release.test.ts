@@ -28,18 +28,20 @@ function delayReleases(t: TestContext): { sent: number[]; deliver(): void } {
   return { sent, deliver: delivered.resolve };
 }
 
-for (const releases of [
-  "for (const lock of locks) await lock.release();",
-  "await Promise.all(locks.map((lock) => lock.release()));",
+// The short names keep the releases within the initial TCP window of 64 KiB. The operating system
+// discards the rest if a slow node responds to a process that has exited.
+for (const [prefix, releases] of Object.entries({
+  serial: "for (const lock of locks) await lock.release();",
+  parallel: "await Promise.all(locks.map((lock) => lock.release()));",
   // The event loop is blocked for longer than a release waits for the socket.
-  "const all = locks.map((l) => l.release()); process.nextTick(block); await Promise.all(all);",
-]) {
-  test(`releases survive process.exit: ${releases}`, async (t) => {
-    const names = Array.from({ length: WINDOW }, (_, i) => `${t.name}/${i}`);
+  blocked: "const all = locks.map((l) => l.release()); process.nextTick(block); await Promise.all(all);",
+})) {
+  test(`releases survive process.exit: ${prefix}`, async () => {
+    const names = Array.from({ length: WINDOW }, (_, i) => `${prefix}/${i}`);
     const program = `
       const { Client } = await import(${JSON.stringify(new URL("../src/client.js", import.meta.url))});
       const client = new Client({ ttl: ${TTL} });
-      const names = Array.from({ length: ${WINDOW} }, (_, i) => ${JSON.stringify(t.name)} + "/" + i);
+      const names = Array.from({ length: ${WINDOW} }, (_, i) => "${prefix}/" + i);
       const locks = await Promise.all(names.map((name) => client.lock(name, { backgroundRelease: true })));
       const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
       await new Promise((resolve) => setTimeout(resolve));
