@@ -284,7 +284,7 @@ export class Acquisition {
   }
 
   get #timeoutKind(): ErrorKind {
-    return this.#queuedIn?.isConnected && !this.#isEmbargoed ? "busy" : "unavailable";
+    return this.#queuedIn?.isResponsive && !this.#isEmbargoed ? "busy" : "unavailable";
   }
 
   #deadlineError(reason: unknown): unknown {

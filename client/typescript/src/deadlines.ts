@@ -18,7 +18,7 @@ export class BlockDeadline extends Scope {
 
 const storage = new AsyncLocalStorage<readonly BlockDeadline[]>();
 
-/** Returns those deadlines of the calling blocks, and of `others`, that are still in force. */
+/** Merges `others` with the deadlines of the calling blocks, and omits the blocks that have ended. */
 export function inheritedDeadlines(others: readonly BlockDeadline[] = []): readonly BlockDeadline[] {
   const stored = storage.getStore() ?? [];
   if (stored.length + others.length === 0) return stored;

@@ -19,11 +19,12 @@ export interface ResponseTimerActions extends ProbeActions {
  * a request that precedes a leader change, because it may be stuck on the former leader.
  */
 export class ResponseTimer {
+  /** The time of the last reply or confirmed keepalive. */
+  progressAt = 0;
   readonly #timeout: number;
   readonly #clock: Clock;
   readonly #actions: ResponseTimerActions;
   #isRunning = false;
-  #progressAt = 0;
   #diskStalledAt = 0;
   #nodesChangedAt = 0;
 
@@ -39,7 +40,7 @@ export class ResponseTimer {
   }
 
   recordProgress(): void {
-    this.#progressAt = this.#clock.now();
+    this.progressAt = this.#clock.now();
   }
 
   recordMessage(type: number): void {
@@ -52,7 +53,7 @@ export class ResponseTimer {
   deadline(sent: number): number {
     if (sent < this.#nodesChangedAt) return sent + this.#timeout;
     const since = Math.max(sent, this.#diskStalledAt);
-    return Math.min(Math.max(since, this.#progressAt) + this.#timeout, since + MAX_TIMEOUTS * this.#timeout);
+    return Math.min(Math.max(since, this.progressAt) + this.#timeout, since + MAX_TIMEOUTS * this.#timeout);
   }
 
   #checkAfter(delay: number): void {

@@ -20,8 +20,8 @@ const ENDED = 3;
  * an unresponsive node during a wait.
  */
 const WAITING_INTERVAL = 500;
-/** How long a keepalive may be unconfirmed on a connection that counts as working, in milliseconds. */
-const MAX_SILENCE = 300;
+/** How long a cluster that counts as responsive may be silent after a keepalive, in milliseconds. */
+const MAX_SILENCE = 1000;
 
 /** The position of the cluster time in each message that starts with a session ref. */
 const CLUSTER_TIME_FIELD: Record<number, number> = {
@@ -135,11 +135,12 @@ export class Session implements Listener, CommandSession {
     return this.#confirmed.sent + validityPeriod(this.#context.config.effectiveTTL);
   }
 
-  /** Whether the client has a connection on which keepalives are confirmed. */
-  get isConnected(): boolean {
+  /** Whether the client has a connection on which the cluster confirms keepalives or commands. */
+  get isResponsive(): boolean {
     const { clock, transport } = this.#context;
     const [oldest = Infinity] = this.#keepAlives.values();
-    return !this.signal.aborted && transport.connections.length > 0 && clock.now() - oldest < MAX_SILENCE;
+    const silence = clock.now() - Math.max(oldest, transport.progressAt);
+    return !this.signal.aborted && transport.connections.length > 0 && silence < MAX_SILENCE;
   }
 
   /** Ends the session if its deadline has expired, and returns whether it is still open. */

@@ -146,6 +146,10 @@ export class Transport {
     return [...this.#states.keys()];
   }
 
+  get progressAt(): number {
+    return this.#responseTimer.progressAt;
+  }
+
   /** Sends an idempotent request, retrying until it completes or the signal aborts. */
   async request(request: Request, signal: Signal = this.#closed): Promise<Response> {
     this.#closed.throwIfAborted();

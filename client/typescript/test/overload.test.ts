@@ -213,11 +213,13 @@ test("a timeout is busy only for a request that is queued on a working connectio
   const queued = node.lock("a", { deadline: first.signal });
   const stranded = node.lock("b", { deadline: second.signal });
   const unanswered = node.lock("c", { deadline: first.signal });
+  // The replies show that the connection works, although this keepalive is overdue.
+  (await node.context.session(node.context.closing)).sendProbe(node as never);
+  node.now += 1000;
   await node.reply((await node.take(..."abc")).slice(0, 2), Code.Queued);
   first.abort(reason);
   await assert.rejects(queued, { name: "TimeoutError", code: 23, kind: "busy", cause: reason });
   await assert.rejects(unanswered, { name: "TimeoutError", kind: "unavailable" });
-  (await node.context.session(node.context.closing)).sendProbe(node as never);
   node.now += 1000;
   second.abort(reason);
   await assert.rejects(stranded, { name: "TimeoutError", kind: "unavailable" });
