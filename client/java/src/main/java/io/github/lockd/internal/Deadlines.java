@@ -6,8 +6,8 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 
 /**
- * The limits that a request inherits from enclosing holds, as times of the {@link Clock}. Each ends
- * when its hold is released, so the results can only grow.
+ * The deadlines that a request inherits from enclosing holds, as times of the {@link Clock}. Each
+ * ends when its hold is released, so the results can only grow.
  */
 final class Deadlines {
     static final Deadlines NONE = new Deadlines(List.of());
@@ -18,7 +18,7 @@ final class Deadlines {
         this.limits = limits;
     }
 
-    /** Returns the limits of one hold. */
+    /** Returns the deadline of one hold. */
     static Deadlines of(long deadline, AtomicBoolean isOver) {
         return deadline == Clock.FOREVER ? NONE : new Deadlines(List.of(new Limit(deadline, isOver)));
     }
