@@ -75,16 +75,14 @@ class Loop(NativeLoop):
             self.run_until_complete(asyncio.wait(tasks, timeout=0.1))
 
     def post(self, action: Callable[[], object], context: contextvars.Context) -> bool:
-        """Like call_soon_threadsafe, but faster. The result is false if the loop is closed."""
-        try:
-            self._inbox.append((action, context))
-            if wakeup := self._wakeup:
-                wakeup.writer.write(b"\0")  # does nothing if the pipe is full
-        except BaseException:  # Ctrl-C can precede the wakeup
-            with contextlib.suppress(RuntimeError):  # the loop is closed
-                self.call_soon_threadsafe(self._read_inbox, context=contextvars.Context())
-            raise
-        return wakeup is not None
+        """Queue an action for the next call to wake. The result is false if the loop is closed."""
+        self._inbox.append((action, context))
+        return self._wakeup is not None
+
+    def wake(self) -> None:
+        """Run the posted actions soon. That is faster than call_soon_threadsafe."""
+        if wakeup := self._wakeup:
+            wakeup.writer.write(b"\0")  # does nothing if the pipe is full
 
     def _read_inbox(self) -> None:
         assert self._wakeup

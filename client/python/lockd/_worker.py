@@ -131,12 +131,19 @@ class _Runner:
         if "greenlet" in sys.modules:
             _green.open_main_mailbox()
         context = _telemetry.engine_context()
-        with self._mutex:
-            if self._lifecycle.is_stopping or sys.is_finalizing():
-                raise Closed(CLOSED_MESSAGE)
-            self._loop = self._loop or self._start()
-            if not self._loop.post(action, context):  # a signal handler has closed the client
-                raise Closed(CLOSED_MESSAGE)
+        try:
+            with self._mutex:
+                if self._lifecycle.is_stopping or sys.is_finalizing():
+                    raise Closed(CLOSED_MESSAGE)
+                self._loop = self._loop or self._start()
+                if not self._loop.post(action, context):  # a signal handler has closed the client
+                    raise Closed(CLOSED_MESSAGE)
+            # The write releases the GIL, so under the mutex it would make all callers queue up.
+            self._loop.wake()
+        except BaseException:  # Ctrl-C can precede the wakeup
+            if self._loop:
+                self._loop.wake()
+            raise
 
     def close(self) -> Future[None]:
         """Start closing, and return a future that completes when the thread has stopped."""
@@ -148,6 +155,7 @@ class _Runner:
             self._lifecycle.closer = Caller()
             if self._loop:
                 self._loop.post(self._loop.stop, contextvars.Context())
+                self._loop.wake()
             else:
                 self.engine.drained = True
                 self._finish()
