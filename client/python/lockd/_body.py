@@ -64,6 +64,7 @@ class Body:
         task.remove_done_callback(self._warn)
         if self._timer:
             self._timer.cancel()
+            self._timer = None  # its context refers to this body
         _enclosing.set(_running_bodies())
         if not self._cancellations:
             return False

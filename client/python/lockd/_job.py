@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import math
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeVar
@@ -15,7 +16,7 @@ from ._loop import wait_for_future
 from ._tasks import Timeout, YieldOnError
 from ._threads import Future
 from ._worker import FORKED_MESSAGE, Worker
-from .errors import Closed, Unavailable
+from .errors import Closed, Error, Unavailable
 
 MIN_WAIT = 0.1  # the seconds that a healthy cluster has for a response even after the deadline
 
@@ -61,7 +62,7 @@ class Job(Generic[T]):
                 raise Closed(FORKED_MESSAGE if self.worker.inherited else CLOSED_MESSAGE)
             flush_telemetry(self._finish())
             _threads.stop_if_exiting()
-            return self._future.result()
+            return self._outcome()
         except BaseException:
             self._abandon()
             raise
@@ -86,10 +87,21 @@ class Job(Generic[T]):
                 await flush_telemetry_async(grant)
             if _threads.is_exiting():
                 await _threads.stop_task_if_exiting()
-            return self._future.result()
+            return self._outcome()
         except BaseException:
             self._abandon()
             raise
+
+    def _outcome(self) -> T:
+        """Return the result, or raise a copy of an Error.
+
+        The job refers to the original, so its traceback would form a cycle with the caller's stack.
+        In an outage, collecting those cycles would pause the process.
+        """
+        error = self._future.exception()
+        if isinstance(error, Error):
+            raise _copy_with_cause(error)
+        return self._future.result()
 
     def _stop_waiting(self) -> T:
         raise NotImplementedError
@@ -129,6 +141,13 @@ class Job(Generic[T]):
         task = self._task
         if task and not task.cancel() and self._undo and not task.cancelled() and not task.exception():
             self._undo(task.result())
+
+
+def _copy_with_cause(error: Error) -> Error:
+    result = copy.copy(error)
+    if error.__cause__:
+        result.__cause__ = error.__cause__
+    return result
 
 
 def flush_telemetry(grant: Grant | None = None) -> None:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gc
+import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
@@ -29,6 +32,21 @@ class TimeoutTest(ClientTest):
                     worker.call_soon(job._give_up)
                     self.assertIsInstance(waiter.exception(TIMEOUT), error)
                 wait_until(lambda: not count_waiters(self.name))
+
+    def test_error_needs_no_garbage_collection(self) -> None:
+        """Cycles would keep the caller's stack, and collecting them pauses a service in an outage."""
+        self.other.lock(self.name)
+
+        def handle_request(**options: Any) -> weakref.ref[Any]:
+            local = threading.Event()
+            with contextlib.suppress(lockd.Error):
+                self.client.lock(self.name, **options)
+            return weakref.ref(local)
+
+        gc.disable()
+        self.addCleanup(gc.enable)
+        for options in {"wait": 0}, {"timeout": "20ms"}, {"timeout": "20ms", "priority": 1}:
+            self.assertIsNone(handle_request(**options)(), options)
 
     def test_unresponsive_node(self) -> None:
         with mock.patch.object(Connection, "send"):
