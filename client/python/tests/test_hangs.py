@@ -34,7 +34,7 @@ class TimeoutTest(ClientTest):
                 wait_until(lambda: not count_waiters(self.name))
 
     def test_error_needs_no_garbage_collection(self) -> None:
-        """Cycles would keep the caller's stack, and collecting them pauses a service in an outage."""
+        """Cycles would keep the caller's stack, and collecting them pauses a service."""
         self.other.lock(self.name)
 
         def handle_request(**options: Any) -> weakref.ref[Any]:
