@@ -295,8 +295,8 @@ func (c *Client) observeQueue(
 // closed. It then matches no other error class. WithLock does not call fn if the hold has already
 // ended.
 //
-// WithLock waits for the release until the request timeout or the end of ctx, but for at least
-// 100 ms. It then logs a warning, and the release continues in the background.
+// WithLock waits for the release until the request timeout or the end of ctx, or for up to 100 ms
+// longer. It then logs a warning, and the release continues in the background.
 func (c *Client) WithLock(
 	ctx context.Context,
 	name string,
@@ -318,9 +318,7 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 	result := Result{Outcome: OutcomeFailed} // unless fn returns
 	defer func() {
 		cancel(ErrReleased)
-		wait, stop := c.blockReleaseContext(ctx)
-		defer stop()
-		unlockErr := l.unlockAndWait(wait, 0)
+		unlockErr := l.unlockAndWait(func() (context.Context, context.CancelFunc) { return c.blockReleaseContext(ctx) })
 		switch {
 		case lossErr != nil:
 			err = withOneClass(errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lossErr}, err))

@@ -30,16 +30,21 @@ func (r *release) fail(e *Error) { r.finish(e.withOp(opUnlock, r.lock.Name())) }
 //
 // Unlock blocks until the cluster confirms the release, unless the lock was acquired with
 // [BackgroundRelease]. If ctx ends first, Unlock returns an error, and the release continues as with
-// that option. A deadline leaves the release at least 100 ms. If ctx was canceled before the call,
-// as by a signal, Unlock still waits for half a second.
+// that option. Unlock waits for up to 100 ms past a deadline. If ctx was canceled before the call,
+// as by a signal, it still waits for half a second.
 //
 // An error that matches [ErrLockLost] means that the hold had already ended. If the Known field of
 // that [Error] is false, the session was lost before the release was confirmed, and the lock may
 // stay unavailable until the session expires.
-func (l *Lock) Unlock(ctx context.Context) error { return l.unlockAndWait(ctx, timeoutIfDone(ctx)) }
+func (l *Lock) Unlock(ctx context.Context) error {
+	timeout := timeoutIfDone(ctx)
+	return l.unlockAndWait(func() (context.Context, context.CancelFunc) {
+		return l.session.c.releaseContext(ctx, timeout)
+	})
+}
 
-// unlockAndWait implements Unlock. See releaseContext for the timeout.
-func (l *Lock) unlockAndWait(ctx context.Context, timeout time.Duration) error {
+// unlockAndWait implements Unlock. It calls limitWait after the hold has ended.
+func (l *Lock) unlockAndWait(limitWait func() (context.Context, context.CancelFunc)) error {
 	c, r := l.session.c, &l.release
 	earlier := c.releases.mark()
 	l.unlock()
@@ -52,7 +57,7 @@ func (l *Lock) unlockAndWait(ctx context.Context, timeout time.Duration) error {
 		}
 		earlier = 0
 	}
-	ctx, cancel := c.releaseContext(ctx, timeout)
+	ctx, cancel := limitWait()
 	defer cancel()
 	isDone := c.waiters.wait(ctx, &r.done)
 	if !isDone {

@@ -17,6 +17,15 @@ const (
 	minReleaseWait = 100 * time.Millisecond
 )
 
+// minimumWait returns the time for a release that starts late by the given time. The releases that
+// follow a deadline share minReleaseWait. Work that has outlasted that too gets a new one.
+func minimumWait(late time.Duration) time.Duration {
+	if late > 0 && late < minReleaseWait {
+		return minReleaseWait - late
+	}
+	return minReleaseWait
+}
+
 // timeoutIfDone returns the timeout for releaseContext. It must be called before the hold ends,
 // which may cancel ctx.
 func timeoutIfDone(ctx context.Context) time.Duration {
@@ -47,7 +56,7 @@ func (c *Client) releaseContext(ctx context.Context, timeout time.Duration) (con
 	if hasDeadline {
 		remaining := time.Until(deadline)
 		if !c.releases.hasOverdue() {
-			remaining = max(remaining, minReleaseWait)
+			remaining = max(remaining, minimumWait(-remaining))
 		}
 		timeout = min(cmp.Or(timeout, remaining), remaining)
 	}

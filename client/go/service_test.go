@@ -121,6 +121,25 @@ func TestReleasesEndAtDeadline(t *testing.T) {
 	})
 }
 
+// TestSlowNestedReleasesShareTheirWait uses a cluster that confirms each release just in time.
+func TestSlowNestedReleasesShareTheirWait(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c := env.newClient("a")
+		env.Net.Delay("a", env.Name(0), 40*time.Millisecond)
+		caller, margin := timeoutContext(t, time.Second), timeoutContext(t, 1101*time.Millisecond)
+		work := func(ctx context.Context, _ *client.Lock) error {
+			<-ctx.Done()
+			return nil
+		}
+		for _, name := range []string{"inner", "middle", "outer"} {
+			inner := work
+			work = func(ctx context.Context, _ *client.Lock) error { return c.WithLock(ctx, name, inner) }
+		}
+		must(t, work(caller, nil))
+		wantMatch(t, margin.Err(), nil)
+	})
+}
+
 func TestRequestForOwnLockFailsWithAnyContext(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, outside := env.newClient("a"), t.Context()

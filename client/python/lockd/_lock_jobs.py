@@ -229,9 +229,10 @@ class ReleaseJob(Job[None]):
         for hold in (grant, *self.limiting_blocks):
             return_by = min(return_by, hold.due)
         if return_by != wire.FOREVER:
-            overdue = worker.engine.releases.overdue  # nested locks share one minimum
-            minimum = 0 if overdue and not overdue.done() else MIN_WAIT
-            self._patience = max((return_by - wire.now()) / wire.SECOND, minimum)
+            # Nested locks share one minimum. Work that has outlasted it gets a new one.
+            late, overdue = (wire.now() - return_by) / wire.SECOND, worker.engine.releases.overdue
+            minimum = MIN_WAIT - late if 0 < late < MIN_WAIT else MIN_WAIT
+            self._patience = max(-late, 0 if overdue and not overdue.done() else minimum)
 
     def cancel(self) -> None:
         self._complete(Closed(CLOSED_MESSAGE))

@@ -16,6 +16,7 @@ import lockd
 from lockd import _threads, wire
 from lockd._connection import Connection
 from lockd._grant import outcome_error
+from lockd._lock_jobs import ReleaseJob
 from lockd._messages import bare_outcome
 from lockd._tasks import current_task
 from lockd.errors import error_for_code
@@ -130,13 +131,19 @@ class BlockingTest(ClientTest):
         outer = self.client.lease(self.name, ttl=600, deadline=soon())
         with mock.patch.object(_threads, "wait", wraps=_threads.wait) as wait, outer:
             inner = self.client.lock(self.name + "/inner")
-            with simulate_suspend(SOON), mock.patch.object(Connection, "send"):
+            with simulate_suspend(SOON + 1), mock.patch.object(Connection, "send"):
                 wait.reset_mock()
                 inner.release()
                 outer.release()
                 self.assertEqual([call.args[1] for call in wait.call_args_list], [0.1, 0])
             self.client._worker.call_soon(self.client._worker.engine.transport.start_failover)
         wait_until(lambda: not list(self.other.list(self.name)))
+
+    def test_slow_release_shortens_the_wait_for_the_next(self) -> None:
+        lock = self.client.lock(self.name, deadline=soon())
+        with mock.patch.object(wire, "now", return_value=lock._grant.due + wire.SECOND // 25):
+            job = ReleaseJob(self.client._worker, lock._grant, 0)
+        self.assertAlmostEqual(job._patience or 0, 0.06)
 
     def test_read_in_a_block_ends_at_the_deadline(self) -> None:
         lock = self.client.lock(self.name, deadline=soon())

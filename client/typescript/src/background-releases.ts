@@ -1,4 +1,6 @@
 import { abortable, deferred, ignore, onAnyAbort, Scope, type Signal } from "./abort.js";
+import type { Clock } from "./clock.js";
+import { BlockDeadline } from "./deadlines.js";
 
 /** How long a release may take despite a deadline, in milliseconds. It suffices in a healthy cluster. */
 const MIN_RELEASE_WAIT = 100;
@@ -10,6 +12,13 @@ export class BackgroundReleases {
   #pending: Promise<unknown> | undefined;
   /** The number of pending releases that have outlasted a deadline. */
   #overdue = 0;
+  /** The end of the latest minimum wait under each deadline. */
+  readonly #waitEnds = new WeakMap<Signal, number>();
+  readonly #clock: Clock;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
 
   /** Resolves when the releases that are pending now have finished. It is undefined without any. */
   get pending(): Promise<unknown> | undefined {
@@ -45,9 +54,7 @@ export class BackgroundReleases {
       resolve();
     };
     let listener: Disposable | undefined;
-    // Nested locks would otherwise each add the minimum wait.
-    const isLate = this.#overdue > 0 && deadlines.some((signal) => signal.aborted);
-    timer.after(isLate ? 0 : MIN_RELEASE_WAIT, () => {
+    timer.after(this.#minimumWait(deadlines), () => {
       listener = onAnyAbort(deadlines, abandon);
     });
     release.then(resolve, reject);
@@ -58,6 +65,17 @@ export class BackgroundReleases {
       timer.abort(null);
       listener?.[Symbol.dispose]();
     }
+  }
+
+  /** Nested locks share one minimum. Work that has outlasted it gets a new one. */
+  #minimumWait(deadlines: readonly Signal[]): number {
+    if (this.#overdue > 0 && deadlines.some((signal) => signal.aborted)) return 0;
+    const now = this.#clock.now();
+    const sources = deadlines.map((signal) => (signal instanceof BlockDeadline ? signal.source : signal));
+    const ends = sources.map((signal) => (signal.aborted && this.#waitEnds.get(signal)) || 0);
+    const end = ends.find((time) => time > now) ?? now + MIN_RELEASE_WAIT;
+    for (const signal of sources) this.#waitEnds.set(signal, end);
+    return end - now;
   }
 
   /** Starts a request once the pending releases have finished, or at once if there are none. */

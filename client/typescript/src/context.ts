@@ -27,7 +27,7 @@ export class Context {
   readonly clock: Clock = new Clock();
   readonly telemetry: Telemetry = new Telemetry();
   readonly leases: LeaseRegistry = new LeaseRegistry();
-  readonly releases: BackgroundReleases = new BackgroundReleases();
+  readonly releases: BackgroundReleases = new BackgroundReleases(this.clock);
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly lifecycle: Lifecycle;

@@ -4,11 +4,17 @@
 // option `deadline` uses it.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { Scope } from "./abort.js";
+import { Scope, type Signal } from "./abort.js";
 
 /** Aborts at the deadline of a block, unless the block has ended and disposed of it. */
 export class BlockDeadline extends Scope {
+  readonly source: Signal;
   isInForce = true;
+
+  constructor(source: Signal) {
+    super(source);
+    this.source = source;
+  }
 
   override [Symbol.dispose](): void {
     super[Symbol.dispose]();

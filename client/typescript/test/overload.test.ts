@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { type TestContext, test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
-import { deferred, ignore } from "../src/abort.js";
+import { deferred, ignore, Scope } from "../src/abort.js";
 import { Acquisition, MAX_PENDING } from "../src/acquire.js";
 import { Backlog } from "../src/backlog.js";
 import { Clock } from "../src/clock.js";
@@ -240,6 +240,22 @@ test("nested blocks return at the deadline, and later requests follow their rele
   await node.take();
   await node.reply(releases, Code.OK);
   assert.deepEqual(valuesOf(await node.take(..."aa")), ["first", "second"]);
+});
+
+test("a slow release shortens the wait for that of the enclosing block", async (t) => {
+  const node = await FakeNode.start(t);
+  const stop = new AbortController();
+  const outer = node.lock("a", { deadline: stop.signal });
+  await node.reply(await node.take("a"));
+  const after = t.mock.method(Scope.prototype, "after");
+  const running = (await outer).run(async () => (await node.lock("b")).run(() => stop.abort()));
+  await node.reply(await node.take("b"));
+  const inner = await node.take(Type.Release);
+  node.now += 80;
+  await node.reply(inner, Code.OK);
+  await running;
+  const waits = after.mock.calls.map((call) => call.arguments[0]).filter((wait) => wait <= 100);
+  assert.deepEqual(waits, [100, 20]);
 });
 
 const AWAITED_CALLS: Record<string, (lock: Lock, context: Context) => Promise<unknown>> = {

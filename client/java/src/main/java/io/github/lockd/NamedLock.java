@@ -57,8 +57,8 @@ public interface NamedLock {
      * InterruptedException}. The lock stays held until the task ends. Work that is a future cannot
      * be interrupted, so it must limit itself with {@link Hold#timeLeft}.
      *
-     * <p>The release waits for the cluster until the deadline, but for at least 100 ms. It then
-     * continues as a {@link #backgroundRelease}.
+     * <p>The release waits for the cluster until the deadline, or for up to 100 ms longer. It
+     * then continues as a {@link #backgroundRelease}.
      */
     NamedLock deadline(Instant deadline);
 

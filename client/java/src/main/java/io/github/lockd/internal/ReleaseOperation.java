@@ -43,9 +43,14 @@ abstract class ReleaseOperation extends Operation<Void> {
     final void limitWait() {
         long releaseBy = Math.min(scope.deadlines().deadline(), hold == null ? Clock.FOREVER : hold.deadline());
         if (releaseBy != Clock.FOREVER) {
-            // The minimum must not add up over nested locks.
-            limitTo(Math.max(releaseBy - createdAt, engine.overdueReleases > 0 ? 0 : MIN_WAIT), this::onOverdue);
+            long late = createdAt - releaseBy;
+            limitTo(Math.max(-late, engine.overdueReleases > 0 ? 0 : minimumWait(late)), this::onOverdue);
         }
+    }
+
+    /** Nested locks share one minimum. Work that has outlasted it gets a new one. */
+    static long minimumWait(long late) {
+        return late > 0 && late < MIN_WAIT ? MIN_WAIT - late : MIN_WAIT;
     }
 
     private void onOverdue() {
