@@ -84,6 +84,11 @@ class Loop(NativeLoop):
         if wakeup := self._wakeup:
             wakeup.writer.write(b"\0")  # does nothing if the pipe is full
 
+    def recover_wakeup(self) -> None:
+        """Like wake, for a caller whose wakeup may have been interrupted."""
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self.call_soon_threadsafe(self._read_inbox, context=contextvars.Context())
+
     def _read_inbox(self) -> None:
         assert self._wakeup
         self._wakeup.reader.read(256)

@@ -142,7 +142,7 @@ class _Runner:
             self._loop.wake()
         except BaseException:  # Ctrl-C can precede the wakeup
             if self._loop:
-                self._loop.wake()
+                self._loop.recover_wakeup()
             raise
 
     def close(self) -> Future[None]:
