@@ -19,7 +19,7 @@ import (
 
 // MaxJobs limits the jobs with an interval, and separately the others. Generated names under a job
 // prefix therefore cannot keep a declared job out of the table.
-const MaxJobs = locktypes.MaxJobs
+const MaxJobs = locktypes.MaxPrefixJobs
 
 const (
 	// defaultJobInterval applies to a job that has succeeded, but has not declared an interval.

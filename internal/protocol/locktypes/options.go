@@ -24,17 +24,23 @@ const (
 	TagRetryFailed OptionTag = 7
 	TagExpectEvery OptionTag = 8
 	TagNotStarted  OptionTag = 9
+	TagStartedAt   OptionTag = 10
+	TagEvery       OptionTag = 11
+	TagAttempts    OptionTag = 12
+	TagCompleted   OptionTag = 13
 )
 
 // IsForJobs reports whether t is one of the options that a client may add to an Acquire for a job.
-func (t OptionTag) IsForJobs() bool { return TagRetryFailed <= t && t <= TagNotStarted }
+func (t OptionTag) IsForJobs() bool { return TagRetryFailed <= t && t <= TagCompleted }
 
 // Tags that only nodes add to a command.
 const (
-	FirstNodeTag OptionTag = 100
-	TagJobs      OptionTag = 100
-	TagTime      OptionTag = 101
-	TagLiveness  OptionTag = 102
+	FirstNodeTag   OptionTag = 100
+	TagJobs        OptionTag = 100
+	TagTime        OptionTag = 101
+	TagLiveness    OptionTag = 102
+	TagPeriodStart OptionTag = 103
+	TagPeriodEnd   OptionTag = 104
 )
 
 // MaxOptionData is the maximum length of Option.Data in bytes.
@@ -65,13 +71,22 @@ type Options struct {
 	// Unused makes a Release undo its grant like a Cancel, because no work was done under it.
 	Unused bool
 
-	// RetryFailed makes the minimum hold time of an Acquire apply only after a success. The request
-	// is skipped if another holder succeeds while it waits, or is retained after a success.
+	// RetryFailed makes an Acquire a run of a job, which may be attempted until it succeeds. Its
+	// period begins at StartedAt, and lasts for the minimum hold time.
 	RetryFailed bool
 	// NotStarted makes an Acquire record Result as a run of a job, instead of holding the locks.
 	NotStarted bool
 	// ExpectEvery makes the locks of an Acquire jobs with this interval, in whole milliseconds.
 	ExpectEvery time.Duration
+	// StartedAt is the Unix time in milliseconds at which the client's host started the job.
+	StartedAt uint64
+	// Every makes an Acquire a run of a job with this schedule.
+	Every string
+	// Attempts limits the runs in one period of the schedule. 0 means no limit.
+	Attempts uint32
+	// Completed is the token of a run whose release was not confirmed. It makes an Acquire record
+	// the success of that run, instead of holding the lock.
+	Completed uint64
 
 	// Jobs has bit i set if the lock with index i in an Acquire or UpdateKeys has a job prefix.
 	Jobs uint64
@@ -79,6 +94,8 @@ type Options struct {
 	UnixMilli uint64
 	// Liveness has one LivenessState for each session in an Expire.
 	Liveness []byte
+	// Period is the period of the schedule Every that StartedAt selects.
+	Period Period
 }
 
 // ErrUnknownOption is wrapped by the error of [Options.Set] for an unknown tag.
@@ -94,7 +111,8 @@ func (o *Options) All(yield func(Option) bool) {
 	}
 	emit := func(tag OptionTag, number uint64, data []byte) bool {
 		isSet := number != 0 || len(data) > 0 || (tag == TagExitCode && o.Result.HasExitCode)
-		return !isSet || yield(Option{Tag: tag, Number: number, Data: data, Droppable: !tag.IsForJobs()})
+		isDroppable := !tag.IsForJobs() || tag == TagStartedAt
+		return !isSet || yield(Option{Tag: tag, Number: number, Data: data, Droppable: isDroppable})
 	}
 	_ = emit(TagOutcome, uint64(o.Result.Outcome), nil) &&
 		emit(TagExitCode, uint64(o.Result.ExitCode), nil) &&
@@ -105,9 +123,15 @@ func (o *Options) All(yield func(Option) bool) {
 		emit(TagRetryFailed, flag(o.RetryFailed), nil) &&
 		emit(TagExpectEvery, uint64(o.ExpectEvery.Milliseconds()), nil) &&
 		emit(TagNotStarted, flag(o.NotStarted), nil) &&
+		emit(TagStartedAt, o.StartedAt, nil) &&
+		emit(TagEvery, 0, []byte(o.Every)) &&
+		emit(TagAttempts, uint64(o.Attempts), nil) &&
+		emit(TagCompleted, o.Completed, nil) &&
 		emit(TagJobs, o.Jobs, nil) &&
 		emit(TagTime, o.UnixMilli, nil) &&
-		emit(TagLiveness, 0, o.Liveness)
+		emit(TagLiveness, 0, o.Liveness) &&
+		emit(TagPeriodStart, o.Period.Start, nil) &&
+		emit(TagPeriodEnd, o.Period.End, nil)
 }
 
 // Set stores one option in o, or returns an error if its tag or value is invalid. It retains
@@ -148,6 +172,27 @@ func (o *Options) Set(option Option) error {
 		o.ExpectEvery = time.Duration(number) * time.Millisecond
 	case TagNotStarted:
 		o.NotStarted = number != 0
+	case TagStartedAt:
+		if number > MaxUnixMilli {
+			return fmt.Errorf("started at: %d is not a Unix time in milliseconds", number)
+		}
+		o.StartedAt = number
+	case TagEvery:
+		if len(data) == 0 || len(data) > MaxScheduleLen || !utf8.Valid(data) {
+			return fmt.Errorf("every: must be 1 to %d bytes of UTF-8", MaxScheduleLen)
+		}
+		o.Every = string(data)
+	case TagAttempts:
+		if number == 0 || number > MaxAttempts {
+			return fmt.Errorf("attempts: %d is not between 1 and %d", number, MaxAttempts)
+		}
+		o.Attempts = uint32(number)
+	case TagCompleted:
+		o.Completed = number
+	case TagPeriodStart:
+		o.Period.Start = number
+	case TagPeriodEnd:
+		o.Period.End = number
 	case TagJobs:
 		o.Jobs = number
 	case TagTime:

@@ -35,7 +35,14 @@ const (
 	// BeingBroken means that an operator is breaking the lease, so it cannot be taken over, or
 	// renewed past its grace period.
 	BeingBroken Code = 23
-	Skipped     Code = 27 // another holder has succeeded, or the request only reported a failure
+	Skipped     Code = 27 // the job's period has succeeded, or the request only reported a result
+
+	RunFailed     Code = 28 // the job has failed in this period, and this request cannot retry it
+	RunBlocked    Code = 29 // other work, or the run of another period, holds the job's lock
+	RunUnfinished Code = 30 // this period's run is still in progress
+	PeriodOver    Code = 31 // the period has ended without a success, or the host's clock is behind
+	ClockAhead    Code = 32 // the period has not begun on the node's clock
+	JobTableFull  Code = 33 // the job table has no room for another job
 )
 
 // Failure codes. The comments are copied into the protocol specification.
@@ -97,6 +104,12 @@ var codes = map[Code]struct {
 	Deadlock:       {"deadlock", Final},
 	BeingBroken:    {"being broken", Final},
 	Skipped:        {"skipped", Final},
+	RunFailed:      {"run failed", Final},
+	RunBlocked:     {"run blocked", Final},
+	RunUnfinished:  {"run unfinished", Final},
+	PeriodOver:     {"period over", Final},
+	ClockAhead:     {"clock ahead", Final},
+	JobTableFull:   {"job table full", Final},
 
 	Malformed:       {"malformed", Final},
 	Unsupported:     {"unsupported", Final},

@@ -35,13 +35,16 @@ func (*JobsReply) Type() Type { return TypeJobsReply }
 type Job struct {
 	Name string `wire:"512"` // lock name
 	// Status is 0 (unknown), 1 (succeeded), 2 (running), 3 (overdue), 4 (interrupted), 5 (failed),
-	// 6 (hung) or 7 (unmonitored).
+	// 6 (hung), 7 (unmonitored) or 8 (missed).
 	Status      locktypes.JobStatus
 	Interval    time.Duration // declared time between successes, or 0
 	LastSuccess uint64        // time of the last success
 	Due         uint64        // time after which the job is overdue
 	Last        JobRun        // last run that ended
 	Running     JobRun        // oldest run in progress
+
+	Schedule string `wire:"512" optional:"true"` // declared schedule, or empty
+	Missed   uint64 `optional:"true"`            // end of the last period without a success
 }
 
 // JobRun describes one run of a job.

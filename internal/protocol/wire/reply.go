@@ -32,8 +32,8 @@ type Outcome struct {
 	Slot uint32 `optional:"true"`
 	// Cycle is the wait cycle of a deadlock, limited to its first steps.
 	Cycle []DeadlockStep `wire:"64" optional:"true"`
-	// Holder is the identity of a conflicting holder if the code is Held, TimedOut or Skipped. It
-	// is advisory, and empty if the node found none.
+	// Holder is the identity of a conflicting holder if the code is Held, TimedOut, Skipped,
+	// RunBlocked or RunUnfinished. It is advisory, and empty if the node found none.
 	Holder string `wire:"1024" optional:"true"`
 	// PreviousResult is the result of the work under the hold before this grant. For several locks,
 	// it is the result with the most severe outcome.

@@ -1,0 +1,124 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	_ "time/tzdata" // for hosts and images without a zone database
+
+	"github.com/netresearch/go-cron"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// maxInterval limits a schedule that is a plain duration. The boundaries of a longer one would be
+// unrelated to the time at which the job starts, so a late rerun could use up the coming period.
+const maxInterval = time.Hour
+
+// ErrNoZone is wrapped by the error of [Parse] for an expression that lacks a time zone.
+var ErrNoZone = errors.New("the time zone is missing")
+
+// parser follows the rules of Vixie cron, and also accepts seconds and the extensions of Quartz. The
+// longest gap between two leap days is eight years.
+var parser = cron.MustNewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow |
+	cron.Descriptor | cron.Extended | cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays).
+	WithMaxSearchYears(9)
+
+// Parse parses a duration of up to one hour, or a cron expression. The time zone follows the
+// expression, or precedes it as "CRON_TZ=ZONE". It is optional if the job runs in every hour.
+func Parse(text string) (*Schedule, error) {
+	if len(text) > locktypes.MaxScheduleLen {
+		return nil, fmt.Errorf("invalid schedule: it is longer than %d bytes", locktypes.MaxScheduleLen)
+	}
+	s, err := parse(strings.Fields(text))
+	if err != nil {
+		return nil, fmt.Errorf("invalid schedule %q: %w", text, err)
+	}
+	return s, nil
+}
+
+func parse(fields []string) (*Schedule, error) {
+	fields, zone, err := cutZone(fields)
+	if err != nil {
+		return nil, err
+	}
+	if len(fields) == 2 && fields[0] == "@every" {
+		fields = fields[1:]
+	}
+	expression := strings.Join(fields, " ")
+	if strings.HasPrefix(expression, "@") {
+		expression = strings.ToLower(expression)
+	} else if len(fields) == 1 {
+		return parseInterval(expression)
+	} else if len(fields) < 5 || len(fields) > 6 {
+		return nil, fmt.Errorf(`it has %d fields instead of 5, as in "0 3 * * * Europe/Berlin"`, len(fields))
+	}
+	parsed, err := parser.Parse(expression)
+	if err != nil {
+		return nil, err
+	}
+	spec, ok := parsed.(*cron.SpecSchedule)
+	if !ok {
+		return nil, errors.New("it has no scheduled times")
+	}
+	s := &Schedule{spec: spec, zone: zone}
+	switch spec.Location = time.UTC; {
+	case zone == nil && !s.hasEveryHourOfEveryDay():
+		return nil, fmt.Errorf(`%w; add that of the scheduler, as in "%s Europe/Berlin" or "%[2]s UTC"`,
+			ErrNoZone, expression)
+	case zone != nil && s.hasEveryHour():
+		spec.Location = zone
+	}
+	return s, nil
+}
+
+// cutZone removes the time zone from the fields of a schedule. The zone is nil if there is none.
+func cutZone(fields []string) (rest []string, zone *time.Location, err error) {
+	if len(fields) < 2 {
+		return fields, nil, nil
+	}
+	key, name, hasPrefix := strings.Cut(fields[0], "=")
+	switch last := len(fields) - 1; {
+	case hasPrefix && (key == "CRON_TZ" || key == "TZ"):
+		rest, name = fields[1:], strings.Trim(name, `"'`)
+	case isZoneName(fields[last]):
+		rest, name = fields[:last], fields[last]
+	default:
+		return fields, nil, nil
+	}
+	if strings.EqualFold(name, "UTC") {
+		return rest, time.UTC, nil
+	}
+	// "Local" and "" would select the zone of whichever node receives the request.
+	if zone, err = time.LoadLocation(name); err != nil || name == "" || strings.EqualFold(name, "Local") ||
+		name == "localtime" {
+		return nil, nil, fmt.Errorf("%q is not a time zone such as Europe/Berlin or UTC", name)
+	}
+	return rest, zone, nil
+}
+
+// isZoneName reports whether the last field of a schedule is a word other than a day of the week.
+func isZoneName(field string) bool {
+	field = strings.ToLower(field)
+	for day := range time.Saturday + 1 {
+		if strings.HasPrefix(field, strings.ToLower(day.String()[:3])) {
+			return false
+		}
+	}
+	return len(field) > 1 && 'a' <= field[0] && field[0] <= 'z'
+}
+
+func parseInterval(text string) (*Schedule, error) {
+	interval, err := time.ParseDuration(text)
+	switch {
+	case err != nil:
+		return nil, errors.New(`expected a cron expression such as "0 3 * * * Europe/Berlin", or a duration such as "5m"`)
+	case interval > maxInterval:
+		return nil, errors.New(`a duration can be at most 1h; ` +
+			`give the times at which the job starts instead, as in "0 3 * * * Europe/Berlin"`)
+	case interval < time.Second || interval%time.Second != 0:
+		return nil, errors.New("a duration must be a positive number of whole seconds")
+	}
+	return &Schedule{interval: interval}, nil
+}
