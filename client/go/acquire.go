@@ -110,10 +110,7 @@ func (req *acquireRequest) init(c *Client, names []string, wait time.Duration, o
 	req.msg.Priority = uint8(req.priority)
 	req.msg.Value = slices.Clone(req.msg.Value)
 	if req.job != nil {
-		req.msg.Options = slices.Collect(req.job.All)
-		if req.job.RetryFailed {
-			req.minHoldEnd = c.clock.Now() + req.msg.MinHold
-		}
+		req.msg.Options = req.jobOptions()
 	}
 	if req.session == nil {
 		req.session = c.Session()
@@ -297,6 +294,10 @@ func (c *Client) observeQueue(
 //
 // WithLock waits for the release until the request timeout or the end of ctx, or for up to 100 ms
 // longer. It then logs a warning, and the release continues in the background.
+//
+// With [Every], a function that returns nil after ctx has ended counts as interrupted, and WithLock
+// returns the cause. After a success, WithLock waits for up to a minute, or for [Timeout], and then
+// returns [ErrNotRecorded].
 func (c *Client) WithLock(
 	ctx context.Context,
 	name string,
@@ -318,13 +319,17 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 	result := Result{Outcome: OutcomeFailed} // unless fn returns
 	defer func() {
 		cancel(ErrReleased)
-		unlockErr := l.unlockAndWait(func() (context.Context, context.CancelFunc) { return c.blockReleaseContext(ctx) })
+		unlockErr := l.unlockAndWait(func() (context.Context, context.CancelFunc) {
+			return c.blockReleaseContext(ctx, l.releaseTimeout())
+		})
 		switch {
 		case lossErr != nil:
 			err = withOneClass(errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lossErr}, err))
 		case errors.Is(unlockErr, ErrNotHeld): // the notification of the loss is still on its way
 			err = withOneClass(errors.Join(err, unlockErr))
 		case errors.Is(unlockErr, ErrTimeLimit): // the limit has passed since fn returned
+			err = withOneClass(errors.Join(err, unlockErr))
+		case unlockErr != nil && l.successState() != noSuccess:
 			err = withOneClass(errors.Join(err, unlockErr))
 		case unlockErr != nil:
 			c.log.warnRarely("the release of a lock is not confirmed; it stays held at most until its session ends",
@@ -336,6 +341,9 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 		return nil // the deferred function returns the cause
 	}
 	err = c.blocks.call(inner, l, fn)
+	if err == nil && l.req.hasSchedule && l.successState() == noSuccess {
+		err = contextError(ctx) // the work may have stopped early
+	}
 	result = ResultOf(err)
 	if work.IsCancellation(ctx, err) {
 		result.Outcome = OutcomeInterrupted

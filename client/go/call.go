@@ -193,8 +193,8 @@ func callError(code clientcore.Code, body any) *Error {
 		if body == nil {
 			return &Error{Known: true, Err: errNotSent}
 		}
-		if outcome == wire.Skipped {
-			return &Error{Code: uint16(outcome), Known: true, Holder: holder, Err: ErrSkipped}
+		if outcome >= wire.Skipped {
+			return &Error{Code: uint16(outcome), Known: true, Holder: holder, Err: codeError(outcome, "")}
 		}
 		return &Error{Code: uint16(outcome), Known: true, Holder: holder, Err: ErrNotAcquired}
 	case clientcore.NotHeld:

@@ -163,6 +163,8 @@ func codeSentinel(code wire.Code) error {
 		return ErrNotAcquired
 	case wire.Skipped:
 		return ErrSkipped
+	case wire.RunFailed, wire.RunBlocked, wire.RunUnfinished, wire.PeriodOver, wire.ClockAhead, wire.JobTableFull:
+		return ErrMissed
 	case wire.NotHeld, wire.Gone:
 		return ErrNotHeld
 	case wire.AlreadyHeld:
@@ -238,6 +240,18 @@ func codeDetail(code wire.Code) string {
 		return code.String() + " for this lock"
 	case wire.BeingBroken:
 		return "the lease cannot be renewed past the grace period and will expire"
+	case wire.RunFailed:
+		return "the job has failed in this period, and this request cannot retry it"
+	case wire.RunBlocked:
+		return "the job is blocked by other work or by the run of another period"
+	case wire.RunUnfinished:
+		return "the run of this period has not finished"
+	case wire.PeriodOver:
+		return "the period has ended without a success, or this host's clock is behind"
+	case wire.ClockAhead:
+		return "the period has not begun, because this host's clock is ahead of the cluster's"
+	case wire.JobTableFull:
+		return "the job table is full; remove unused jobs with \"lockd jobs forget\""
 	case wire.WrongCluster, wire.NoLeader, wire.Interrupted, wire.ShuttingDown, wire.StaleSeq, wire.WindowFull:
 		return code.String()
 	default:

@@ -15,13 +15,13 @@ const (
 )
 
 // A JobStatus summarizes the state of a job. Its method Failing reports whether the job is overdue,
-// interrupted, failed or hung.
+// interrupted, failed, hung or missed.
 //
 // The values are [JobUnknown], [JobSucceeded], [JobRunning], [JobOverdue], [JobInterrupted],
-// [JobFailed], [JobHung] and [JobUnmonitored].
+// [JobFailed], [JobHung], [JobMissed] and [JobUnmonitored].
 type JobStatus = locktypes.JobStatus
 
-// Job statuses. A job has the last one that applies.
+// Job statuses.
 const (
 	JobUnknown     = locktypes.JobUnknown     // no run has ended, or the last one had no outcome
 	JobSucceeded   = locktypes.JobSucceeded   // the last run succeeded
@@ -29,11 +29,12 @@ const (
 	JobOverdue     = locktypes.JobOverdue     // Job.Due has passed
 	JobInterrupted = locktypes.JobInterrupted // the last run was interrupted
 	JobFailed      = locktypes.JobFailed      // the last run failed or could not start
-	JobHung        = locktypes.JobHung        // Job.Due has passed, and a run is taking too long
+	JobHung        = locktypes.JobHung        // a run has outlasted its period
+	JobMissed      = locktypes.JobMissed      // a period has ended without a success, and none has followed
 	JobUnmonitored = locktypes.JobUnmonitored // no interval, and outside the node's job prefixes
 )
 
-// MaxJobs limits the jobs with an interval, and separately the others, to 1,000.
+// MaxJobs limits the jobs with a schedule or an interval to 50,000.
 const MaxJobs = locktypes.MaxJobs
 
 // A JobTable is the result of [Client.Jobs].
@@ -43,14 +44,16 @@ type JobTable struct {
 	Full bool      // [MaxJobs] is reached, so that jobs may be missing
 }
 
-// A Job is a lock that was requested with [ExpectEvery], or whose name has one of the cluster's job
-// prefixes.
+// A Job is a lock that was requested with [Every] or [ExpectEvery], or whose name has one of the
+// cluster's job prefixes.
 type Job struct {
 	Name        string
 	Status      JobStatus
+	Schedule    string        // set by [Every]; otherwise empty
 	Interval    time.Duration // set by [ExpectEvery]; otherwise 0
 	LastSuccess time.Time     // zero if there is none
 	Due         time.Time     // time after which the job is overdue; zero if no success is expected
+	Missed      time.Time     // end of the last period without a success; zero if there is none
 	Last        *JobRun       // last run that ended, or nil
 	Running     *JobRun       // oldest run in progress, or nil
 }
@@ -89,6 +92,7 @@ func (c *Client) Jobs(ctx context.Context, prefix string, opts ...ReadOption) (J
 			table.Jobs = append(table.Jobs, Job{
 				Name: j.Name, Status: j.Status, Interval: j.Interval, LastSuccess: jobTime(j.LastSuccess),
 				Due: jobTime(j.Due), Last: newJobRun(&j.Last), Running: newJobRun(&j.Running),
+				Schedule: j.Schedule, Missed: jobTime(j.Missed),
 			})
 			after = j.Name
 		}

@@ -41,6 +41,7 @@ type Lock struct {
 	isKept       atomic.Bool                 // see keepUntilUnlock
 	isClosing    atomic.Bool                 // the work under the lock has called Close or Shutdown
 	isOverLimit  atomic.Bool                 // the time limit passed before Unlock
+	isConfirmed  atomic.Bool                 // the cluster has applied the release or the report of a success
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 	work         work.Counter                // functions and jobs that Close waits for
@@ -65,6 +66,7 @@ type Lock struct {
 	cancel     context.CancelCauseFunc
 	cancelWork context.CancelCauseFunc // cancels the context of the lock's function, if it has one
 	result     Result                  // reported by the release
+	success    successState
 }
 
 // Previous describes the previous hold of a lock: the one that ended most recently before the

@@ -9,8 +9,8 @@ import (
 )
 
 // AtLeast sets a minimum hold time. The lock stays unavailable to other requests until d has
-// elapsed since the grant, even if it is unlocked earlier or the process exits. Use it to run a job
-// only once when several processes start it at about the same time.
+// elapsed since the grant, even if it is unlocked earlier or the process exits. Use it to limit the
+// rate of an operation. For a scheduled job, use [Every].
 //
 // The duration must be positive and at most 30 days. A break or a handover ends the minimum hold
 // early.

@@ -12,12 +12,14 @@ type callKind struct {
 }
 
 var (
-	aTry       = callKind{"a call that does not wait", func(req *acquireRequest) bool { return req.isTry }}
-	aLease     = callKind{"a lease", func(req *acquireRequest) bool { return req.op == opLease }}
-	anElection = callKind{"an election", func(req *acquireRequest) bool { return req.op == opCampaign }}
-	aSemaphore = callKind{"a semaphore", func(req *acquireRequest) bool { return req.msg.Mode == ModeSlot }}
-	manyNames  = callKind{"several names", func(req *acquireRequest) bool { return len(req.msg.Names) > 1 }}
-	noLeadLoop = callKind{"a call other than Lead and RunElection", func(req *acquireRequest) bool {
+	aTry          = callKind{"a call that does not wait", func(req *acquireRequest) bool { return req.isTry }}
+	aLease        = callKind{"a lease", func(req *acquireRequest) bool { return req.op == opLease }}
+	anElection    = callKind{"an election", func(req *acquireRequest) bool { return req.op == opCampaign }}
+	aSemaphore    = callKind{"a semaphore", func(req *acquireRequest) bool { return req.msg.Mode == ModeSlot }}
+	manyNames     = callKind{"several names", func(req *acquireRequest) bool { return len(req.msg.Names) > 1 }}
+	aSharedLock   = callKind{"a shared lock", func(req *acquireRequest) bool { return req.isShared }}
+	aScheduledJob = callKind{"a job with Every", func(req *acquireRequest) bool { return req.hasSchedule }}
+	noLeadLoop    = callKind{"a call other than Lead and RunElection", func(req *acquireRequest) bool {
 		return req.op != opCampaign || !req.hasFunction
 	}}
 )
@@ -31,9 +33,18 @@ var optionRules = []struct {
 	{"Shared", func(req *acquireRequest) bool { return req.isShared }, []callKind{anElection}},
 	{"Slots", func(req *acquireRequest) bool { return req.msg.Mode == ModeSlot }, []callKind{anElection}},
 	{"MaxWait", func(req *acquireRequest) bool { return req.msg.Wait != 0 }, []callKind{aTry}},
-	{"AtLeast", func(req *acquireRequest) bool { return req.hasMinHold }, []callKind{aLease}},
+	{"AtLeast", func(req *acquireRequest) bool { return req.hasMinHold }, []callKind{aLease, aScheduledJob}},
 	{"AtMost", func(req *acquireRequest) bool { return req.hasLimit }, []callKind{aLease}},
-	{"BackgroundRelease", func(req *acquireRequest) bool { return req.inBackground }, []callKind{aLease}},
+	{
+		"BackgroundRelease", func(req *acquireRequest) bool { return req.inBackground },
+		[]callKind{aLease, aScheduledJob},
+	},
+	{"Every", aScheduledJob.matches, []callKind{anElection, aSharedLock, aSemaphore, manyNames}},
+	{"ExpectEvery", func(req *acquireRequest) bool { return req.hasInterval }, []callKind{aScheduledJob}},
+	{
+		"RetryFailed", func(req *acquireRequest) bool { return req.job != nil && req.job.RetryFailed },
+		[]callKind{aScheduledJob},
+	},
 	{"OnBreak", func(req *acquireRequest) bool { return req.hooks.orDefault().onBreak != nil }, []callKind{aLease}},
 	{"StopOnBreak", func(req *acquireRequest) bool { return req.hooks.orDefault().stopOnBreak }, []callKind{aLease}},
 	{
@@ -42,7 +53,7 @@ var optionRules = []struct {
 	},
 	{
 		"Reentrant", func(req *acquireRequest) bool { return req.msg.Reentrant },
-		[]callKind{aLease, aSemaphore, manyNames},
+		[]callKind{aLease, aSemaphore, manyNames, aScheduledJob},
 	},
 }
 

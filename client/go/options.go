@@ -186,13 +186,14 @@ type acquireRequest struct {
 	hooks     *holdHooks
 	job       *locktypes.Options // copied to msg after validation; nil for most requests
 
-	minHoldEnd time.Duration // client time at which the minimum hold time of RetryFailed ends, or 0
-
 	callerCtx     context.Context // context of the acquire call, used for its values
 	reentersToken uint64          // token of the enclosing hold if the request is a re-entry
 	isShared      bool            // the Shared option was used
 	hasMinHold    bool            // the AtLeast option was used
 	hasInterval   bool            // the ExpectEvery option was used
+	hasSchedule   bool            // the Every option was used
+	hasAttempts   bool            // the Attempts option was used
+	hasStart      bool            // the StartedAt option was used
 	inBackground  bool            // Unlock does not wait for the cluster
 	hasFunction   bool            // the client runs the work, and therefore sees its end
 	isTry         bool            // the call never waits

@@ -208,10 +208,11 @@ func (p *parkedSession) sendOrMove(ctx context.Context, send func(context.Contex
 
 // sendRelease reports whether the cluster has confirmed the release of l.
 func (p *parkedSession) sendRelease(ctx context.Context, header wire.Request, l *Lock) bool {
-	_, ok := p.roundTrip(ctx, &wire.Release{
+	reply, ok := p.roundTrip(ctx, &wire.Release{
 		ID: p.nextID(), Request: header, Name: l.Name(), Token: l.token, Options: optionList(l.releaseOptions()),
 	}).(*wire.Reply)
 	if ok {
+		l.isConfirmed.Store(reply.Outcome.Code == wire.OK)
 		p.holds = slices.DeleteFunc(p.holds, func(other *Lock) bool { return other == l })
 	}
 	return ok

@@ -36,6 +36,9 @@ func (r *release) fail(e *Error) { r.finish(e.withOp(opUnlock, r.lock.Name())) }
 // An error that matches [ErrLockLost] means that the hold had already ended. If the Known field of
 // that [Error] is false, the session was lost before the release was confirmed, and the lock may
 // stay unavailable until the session expires.
+//
+// After a success with [Every], Unlock returns nil only if the cluster has recorded it. If the release
+// fails, Unlock reports the success separately until ctx ends, and then returns [ErrNotRecorded].
 func (l *Lock) Unlock(ctx context.Context) error {
 	timeout := timeoutIfDone(ctx)
 	return l.unlockAndWait(func() (context.Context, context.CancelFunc) {
@@ -59,6 +62,16 @@ func (l *Lock) unlockAndWait(limitWait func() (context.Context, context.CancelFu
 	}
 	ctx, cancel := limitWait()
 	defer cancel()
+	err := l.awaitRelease(ctx, r, earlier)
+	if l.req.hasSchedule {
+		return l.confirmSuccess(ctx, err)
+	}
+	return err
+}
+
+// awaitRelease waits for r, and then for the background releases up to the mark earlier.
+func (l *Lock) awaitRelease(ctx context.Context, r *release, earlier uint64) error {
+	c := l.session.c
 	isDone := c.waiters.wait(ctx, &r.done)
 	if !isDone {
 		c.releases.addOverdue(&r.done)
@@ -165,6 +178,7 @@ func (d *driver) handleReleased(r *release, e clientcore.Finished) {
 	delete(d.releases, e.Call)
 	switch {
 	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && d.isClosing():
+		r.lock.isConfirmed.Store(e.Code == clientcore.Done)
 		r.finish(nil) // closing the session also completes a release
 		return
 	case e.Code == clientcore.SessionLost:

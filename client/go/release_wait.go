@@ -65,8 +65,8 @@ func (c *Client) releaseContext(ctx context.Context, timeout time.Duration) (con
 
 // blockReleaseContext is like releaseContext for the release after a function. A cancellation of ctx
 // counts as a deadline that has passed, unless the client has caused it by closing.
-func (c *Client) blockReleaseContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	wait, cancel := c.releaseContext(ctx, c.cfg.RequestTimeout)
+func (c *Client) blockReleaseContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	wait, cancel := c.releaseContext(ctx, timeout)
 	if ctx.Done() == nil {
 		return wait, cancel
 	}

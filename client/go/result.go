@@ -79,7 +79,8 @@ func fitResult(name string, r Result) (Result, error) {
 
 // SetResult sets the result that [Lock.Unlock] reports. It does not contact the cluster. Under
 // [Client.WithLock], it takes precedence over the function's error, unless the lock is lost. If a
-// lock was re-entered, only the last Unlock reports a result.
+// lock was re-entered, only the last Unlock reports a result. With [Every], a success counts as an
+// interruption if the lock's context has already ended.
 //
 // SetResult returns [ErrInvalid] if r has no outcome.
 func (l *Lock) SetResult(r Result) error {
@@ -87,9 +88,10 @@ func (l *Lock) SetResult(r Result) error {
 	if err != nil {
 		return err
 	}
+	isValid := l.Err() == nil
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.result = r
+	l.storeResultLocked(r, isValid)
 	return nil
 }
 
@@ -99,10 +101,10 @@ func (l *Lock) setWorkResult(r Result, isLost bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.result.Outcome == OutcomeUnknown {
-		l.result = r
+		l.storeResultLocked(r, !isLost)
 	}
 	if isLost {
-		l.result.Outcome = OutcomeInterrupted
+		l.result.Outcome, l.success = OutcomeInterrupted, noSuccess
 	}
 }
 

@@ -144,7 +144,7 @@ func (c *Client) checkAdmission(ctx context.Context, req *acquireRequest) error 
 	if req.op == opCampaign {
 		return errShuttingDown
 	}
-	if req.msg.Parent != 0 || currentCaller(ctx).isNested() {
+	if req.op == opUnlock || req.msg.Parent != 0 || currentCaller(ctx).isNested() {
 		return nil
 	}
 	return errShuttingDown

@@ -36,9 +36,6 @@ func (d *driver) requestToWire(call *pendingCall, r *clientcore.Request, id uint
 		m.ID = id
 		m.Request = header
 		m.Wait = wireWait(r.Op)
-		if end := call.acquire.minHoldEnd; end != 0 {
-			m.MinHold = max(end-d.c.clock.Now(), 1)
-		}
 		return m
 	case clientcore.OpRelease:
 		d.releaseMsg = wire.Release{
@@ -129,6 +126,12 @@ var outcomeCodes = map[wire.Code]clientcore.Code{
 	wire.Queued:         clientcore.Queued,
 	wire.Held:           clientcore.NotAcquired,
 	wire.Skipped:        clientcore.NotAcquired,
+	wire.RunFailed:      clientcore.NotAcquired,
+	wire.RunBlocked:     clientcore.NotAcquired,
+	wire.RunUnfinished:  clientcore.NotAcquired,
+	wire.PeriodOver:     clientcore.NotAcquired,
+	wire.ClockAhead:     clientcore.NotAcquired,
+	wire.JobTableFull:   clientcore.NotAcquired,
 	wire.TimedOut:       clientcore.TimedOut,
 	wire.Cancelled:      clientcore.Cancelled,
 	wire.NotHeld:        clientcore.NotHeld,
