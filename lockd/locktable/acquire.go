@@ -118,24 +118,33 @@ func (t *Table) acquire(a *Acquire) Reply {
 	if !t.assignAccount(c, a.For) {
 		return t.saveReply(c, a.Seq, Reply{Code: HoldQuota})
 	}
+	o, claim := a.options(), t.claimOf(a)
 	if a.Options != nil {
-		t.markJobs(a.Names, a.Mode, a.Options)
+		if code := t.checkClaim(a.Names[0], claim, o); code != 0 {
+			return t.saveReply(c, a.Seq, Reply{Code: code})
+		}
+		t.markJobs(a.Names, a.Mode, o, claim)
 	}
 	t.findLocks(a.Names)
 	if reply, done := t.checkAcquire(c, a); done {
 		return t.saveReply(c, a.Seq, reply)
 	}
-	o := a.options()
+	if claim.hasPeriod() {
+		if code := t.startRun(c, a, claim); code != 0 {
+			return t.saveReply(c, a.Seq, Reply{Code: code})
+		}
+	}
 	isDone := o.RetryFailed && t.hasSucceeded(t.requestedLocks[0])
 	if isDone || (o.NotStarted && !slices.ContainsFunc(a.Names, t.isJob)) {
 		return t.saveReply(c, a.Seq, Reply{Code: Skipped})
 	}
-	admitted := t.clock >= t.embargoEnd && t.admitsAll(a)
+	// A request that cannot wait ignores the retry delay, because its caller has chosen the time.
+	admitted := t.clock >= t.embargoEnd && t.admitsAll(a) && (a.Wait == 0 || t.retryTime(a.Names[0], claim) == 0)
 	if admitted && t.leaseIDInUse(t.requestedLocks, a.LeaseID) {
 		return t.saveReply(c, a.Seq, Reply{Code: AlreadyHeld})
 	}
 	if !admitted {
-		if reply, done := t.checkCanQueue(c, a); done {
+		if reply, done := t.checkCanQueue(c, a, claim); done {
 			return t.saveReply(c, a.Seq, reply)
 		}
 		t.cycle = t.findCycle(c, a)
@@ -147,10 +156,10 @@ func (t *Table) acquire(a *Acquire) Reply {
 		t.requestedLocks[i] = t.getOrCreateLock(name, a.Limit)
 	}
 	if !admitted {
-		return t.saveReply(c, a.Seq, t.enqueue(c, a, t.requestedLocks))
+		return t.saveReply(c, a.Seq, t.enqueue(c, a, claim, t.requestedLocks))
 	}
 	x := newHoldExtra(t.requestedLocks, a.Delay, a.LeaseID, paddedTTL(a.LeaseTTL), slices.Clone(a.Value),
-		slices.Clone(a.Metadata), newHoldDetails(a.Count, t.ownLimit(a), a.Parent))
+		slices.Clone(a.Metadata), newHoldDetails(a.Count, t.ownLimit(a), a.Parent, claim))
 	x = t.withMinHold(x, c, a.MinHold, o.RetryFailed)
 	t.recordWaitTime(t.requestedLocks[0].name, 0, Granted)
 	reply = t.grant(c, a.Owner, a.Mode, t.requestedLocks, x)
@@ -240,7 +249,9 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 // reenter adds a level to a hold, and extends its minimum hold time and lock-delay.
 func (t *Table) reenter(h *hold, c *clientSession, a *Acquire) {
 	h.levels++
-	h.extra = t.withMinHold(h.extra, c, a.MinHold, a.options().RetryFailed)
+	if !h.details().claim.hasPeriod() {
+		h.extra = t.withMinHold(h.extra, c, a.MinHold, a.options().RetryFailed)
+	}
 	if t.reentryExtendsDelay() && a.Delay > h.extras().delay {
 		if h.extra == nil {
 			h.extra = &holdExtra{}
@@ -274,13 +285,13 @@ func (t *Table) inUse(l *lock) bool {
 
 // checkCanQueue checks a request that cannot be granted immediately. If the request cannot be
 // queued either, it returns the rejection and true.
-func (t *Table) checkCanQueue(c *clientSession, a *Acquire) (Reply, bool) {
+func (t *Table) checkCanQueue(c *clientSession, a *Acquire, claim *claim) (Reply, bool) {
 	if a.Wait == 0 {
 		r := Reply{Code: Held}
 		if t.clock < t.embargoEnd {
 			r.Code = Embargo
 		} else if l := t.requestedLocks[0]; l != nil {
-			r.Ahead = t.queueLen(l)
+			r.Code, r.Ahead = t.refusal(l, claim, Held), t.queueLen(l)
 		}
 		return r, true
 	}

@@ -38,7 +38,7 @@ type Changes struct {
 }
 
 // row is the in-memory form of a record. It is a *holdings, *hold, *waiter, *expandedState,
-// *tombstone, *revocation or *run.
+// *tombstone, *revocation, *run or *ledger.
 type row interface {
 	state() *rowState
 	exists() bool
@@ -218,6 +218,7 @@ const (
 
 	keyRevocation byte = 'r' // index of the entry that ended the hold
 	keyRun        byte = 'o' // lock name
+	keyLedger     byte = 'p' // lock name
 )
 
 func appendKey64(b []byte, kind byte, v uint64) []byte {
@@ -264,6 +265,12 @@ func (t *Table) All() Changes {
 		for r := range t.runs.order[i].all {
 			add(r)
 		}
+	}
+	for r := range t.runs.declared.all {
+		add(r)
+	}
+	for _, g := range t.ledgers.sorted() {
+		add(g)
 	}
 	slices.SortFunc(all.Records, func(a, b Record) int { return bytes.Compare(a.Key, b.Key) })
 	return all

@@ -30,6 +30,12 @@ var codeNames = [...]string{
 	HoldQuota:      "hold quota reached",
 	WaitQuota:      "wait quota reached",
 	Skipped:        "skipped",
+	RunFailed:      "run failed",
+	RunBlocked:     "run blocked",
+	RunUnfinished:  "run unfinished",
+	PeriodOver:     "period over",
+	ClockAhead:     "clock ahead",
+	JobTableFull:   "job table full",
 }
 
 // String returns a short description of the code.

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// deadline is the cluster time at which a lease expires, a lock-delay ends or a wait times out.
-// Exactly one of hold and waiter is set.
+// deadline is the cluster time at which a lease expires, a lock-delay ends, a wait times out or is
+// examined again, or a ledger expires. Exactly one of hold, waiter and ledger is set.
 type deadline struct {
 	at        time.Duration
 	index     uint64 // index of the entry that created the hold or waiter
-	token     uint64 // token of the hold; 0 for a waiter
+	token     uint64 // token of the hold, or key of the ledger; 0 for a waiter
 	hold      *hold
 	waiter    *waiter
+	ledger    *ledger
 	heapIndex int
 	inHeap    bool
 }
@@ -110,9 +111,14 @@ func (t *Table) fireDeadlines() {
 func (t *Table) fire(d *deadline) {
 	t.now = max(t.now, d.at)
 	t.deadlines.remove(d) // Remove it first, so that hasObsolete does not count it.
-	if d.hold != nil {
+	switch {
+	case d.hold != nil:
 		t.expireHold(d.hold)
-	} else {
+	case d.ledger != nil:
+		t.expireLedger(d.ledger)
+	case t.isWaiting(d.waiter):
+		t.recheck(d.waiter)
+	default:
 		t.dropObsoleteWaiter(d.waiter)
 	}
 	t.processFreed()
@@ -141,7 +147,7 @@ func (t *Table) dropObsoleteWaiter(w *waiter) {
 	case t.reportsEmbargoToWaiters() && t.isEmbargoed(w):
 		t.failWaiter(w, Embargo)
 	default:
-		t.failWaiter(w, TimedOut)
+		t.failWaiter(w, t.refusal(w.locks[0], w.extras().claim, TimedOut))
 	}
 }
 

@@ -100,7 +100,7 @@ func (t *Table) emitWaitEvent(kind EventKind, w *waiter, code Code) {
 		Value:    w.value,
 		Metadata: effectiveMetadata(w.metadata, w.session),
 		Account:  w.session.Held.account.name(),
-		Standby:  w.extras().retryFailed,
+		Standby:  w.isStandby(),
 	}
 	for _, l := range w.locks {
 		e.Name = l.name

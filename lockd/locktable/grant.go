@@ -263,7 +263,7 @@ func (t *Table) grantWaiters(l *lock, startPos position) {
 			return
 		}
 		t.cost.Steps += len(w.locks)
-		if !t.isWaiting(w) || !t.admittedExcept(w, l) {
+		if !t.isWaiting(w) || !t.admittedExcept(w, l) || t.holdsBackRun(w) {
 			continue
 		}
 		if t.leaseIDInUse(w.locks, w.extras().leaseID) {

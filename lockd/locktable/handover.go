@@ -150,7 +150,7 @@ func (t *Table) successorOf(h *hold) *waiter {
 // false. The normal queue order then applies.
 func (t *Table) handOver(h *hold, workEnd *WorkEnd) bool {
 	w := t.successorOf(h)
-	if w == nil || (w.extras().retryFailed && workEnd.isSuccess()) {
+	if w == nil || w.extras().claim.hasPeriod() || (w.extras().retryFailed && workEnd.isSuccess()) {
 		return false
 	}
 	overlaps := false

@@ -193,6 +193,7 @@ func (t *Table) endHold(h *hold, reason EndReason, endTime time.Duration) {
 
 // endHoldWith is like endHold, with the given details of the end. They may be nil.
 func (t *Table) endHoldWith(h *hold, reason EndReason, endTime time.Duration, workEnd *WorkEnd) {
+	t.claimOldRun(h, workEnd)
 	if h.details().retryFailed && workEnd.isSuccess() {
 		h.extra.details.retryFailed = false
 	}

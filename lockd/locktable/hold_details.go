@@ -21,7 +21,7 @@ type holdDetails struct {
 
 	// minHoldEnd is the cluster time at which a session hold's minimum hold time passes, or 0.
 	minHoldEnd time.Duration
-	// retryFailed suspends the minimum hold time until the holder reports a success.
+	// retryFailed suspends the minimum hold time until the holder reports a success; see standby.go.
 	retryFailed bool
 	// retainedReason is the end reason of a hold that is retained for its minimum hold time or
 	// after a delayed release. It is NotEnded for other holds.
@@ -29,13 +29,15 @@ type holdDetails struct {
 	// workEnd describes how the work under a retained hold ended. It is nil for other holds, and
 	// below cluster version 7.
 	workEnd *WorkEnd
+	// claim is set until the work of a run has ended.
+	claim *claim
 }
 
 var emptyHoldDetails holdDetails
 
 func (d *holdDetails) isZero() bool {
 	return d.count == 0 && d.limit == 0 && d.slots == nil && d.parent == 0 && d.breakMark == nil &&
-		d.successor == 0 && !d.hasMinHold()
+		d.successor == 0 && !d.hasMinHold() && d.claim == nil
 }
 
 // hasMinHold reports whether the hold has a minimum hold time or is being retained for one. Such a
@@ -91,11 +93,11 @@ func (t *Table) clearHolderState(h *hold) {
 }
 
 // newHoldDetails returns the details for a new hold, or nil if it needs none.
-func newHoldDetails(count, limit uint32, parent uint64) *holdDetails {
-	if count <= 1 && limit == 0 && parent == 0 {
+func newHoldDetails(count, limit uint32, parent uint64, c *claim) *holdDetails {
+	if count <= 1 && limit == 0 && parent == 0 && c == nil {
 		return nil
 	}
-	return &holdDetails{count: count, limit: limit, parent: parent}
+	return &holdDetails{count: count, limit: limit, parent: parent, claim: c}
 }
 
 // childIndex maps the token of a hold to the holds and waiters that name it as their parent. See

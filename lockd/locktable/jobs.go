@@ -17,15 +17,13 @@ import (
 // The table uses the wall-clock times that nodes add to commands, because cluster time pauses while
 // there is no leader. Those times never order anything: a later entry always replaces them.
 
-// MaxJobs limits the jobs with an interval, and separately the others. Generated names under a job
-// prefix therefore cannot keep a declared job out of the table.
+// MaxJobs limits the jobs that only a prefix selects. The others have their own limit, so generated
+// names under a job prefix cannot keep a declared job out of the table.
 const MaxJobs = locktypes.MaxPrefixJobs
 
 const (
-	// defaultJobInterval applies to a job that has succeeded, but has not declared an interval.
-	defaultJobInterval = 24 * time.Hour
-	// maxJobSlack limits the time by which a success may be late, which is half of the interval.
-	maxJobSlack = 2 * time.Hour
+	// DefaultJobInterval applies to a job that has succeeded, but has not declared an interval.
+	DefaultJobInterval = 24 * time.Hour
 	// maxJobMetadata is the size above which a holder's metadata is not recorded.
 	maxJobMetadata = 1024
 )
@@ -33,8 +31,11 @@ const (
 // job is the part of a job's run record that cluster version 8 adds. Times are Unix times in
 // milliseconds, or 0 if they are unknown.
 type job struct {
-	interval    time.Duration // see Options.ExpectEvery
-	countFrom   uint64        // the last success, or the first declaration of an interval if later
+	jobSchedule
+	interval time.Duration // see Options.ExpectEvery; 0 if the job has a schedule
+	// countFrom is the last success, or the first declaration of an interval if later. With a
+	// schedule, it is the start of the first period that was requested.
+	countFrom   uint64
 	succeededAt uint64
 	// epoch is the wall-clock time minus the cluster time, as of the last request for the lock. It
 	// dates a run that ends without a release.
@@ -53,6 +54,18 @@ type job struct {
 	account  string
 }
 
+// jobSchedule is the part of a job that cluster version 9 adds.
+type jobSchedule struct {
+	schedule  string // see Options.Every
+	missed    uint64 // the end of the last period without a success that a success has followed
+	hasClaims bool   // a run has had a period
+}
+
+func (j *job) hasScheduleFields() bool { return j.jobSchedule != jobSchedule{} }
+
+// countsOnlyClaims reports whether the requests for the job's runs differ from those for other work.
+func (j *job) countsOnlyClaims() bool { return j.interval != 0 || j.hasClaims }
+
 // jobState returns the job of a record with isJob. For a record of cluster version 7, it returns a
 // new value that the caller may store.
 func (r *run) jobState() *job {
@@ -64,7 +77,7 @@ func (r *run) jobState() *job {
 
 // slack returns the time by which a success may be late.
 func (j *job) slack() time.Duration {
-	return min(cmp.Or(j.interval, defaultJobInterval)/2, maxJobSlack)
+	return locktypes.Slack(cmp.Or(j.interval, DefaultJobInterval))
 }
 
 // dueAt returns the time after which the job is overdue, or 0 if no success is expected.
@@ -72,7 +85,7 @@ func (j *job) dueAt() uint64 {
 	if j.countFrom == 0 {
 		return 0
 	}
-	return j.countFrom + milliseconds(cmp.Or(j.interval, defaultJobInterval)+j.slack())
+	return j.countFrom + milliseconds(cmp.Or(j.interval, DefaultJobInterval)+j.slack())
 }
 
 func milliseconds(d time.Duration) uint64 { return uint64(d.Milliseconds()) }
@@ -80,35 +93,61 @@ func milliseconds(d time.Duration) uint64 { return uint64(d.Milliseconds()) }
 func (s *runs) jobs() *orderedList[run] { return &s.order[locktypes.NoOutcome] }
 
 // markJobs monitors the locks of a command that its options select.
-func (t *Table) markJobs(names []string, mode Mode, o *Options) {
+func (t *Table) markJobs(names []string, mode Mode, o *Options, c *claim) {
 	for i, name := range names {
 		hasPrefix, interval := o.Jobs&(1<<i) != 0, o.ExpectEvery
-		if interval != 0 && t.runs.declaredJobs >= MaxJobs && !t.runs.byName[name].isDeclared() {
+		if interval != 0 && t.runs.declared.len() >= t.maxDeclaredJobs() && !t.runs.byName[name].isDeclared() {
 			interval = 0
 		}
 		switch {
+		case o.Every != "":
+			t.declareSchedule(name, o, c)
 		case !hasPrefix && interval == 0:
 		case !t.recordsJobDetails():
 			if !t.isJob(name) {
 				t.updateRun(name, func(r *run) { r.isJob = true })
 			}
 		case interval != 0 || t.isJob(name) || t.makeRoomForJob(names, o.UnixMilli):
-			t.updateRun(name, func(r *run) { t.updateJob(r, mode, interval, o.UnixMilli) })
+			t.updateRun(name, func(r *run) {
+				t.updateJob(r, mode, interval, o.UnixMilli)
+				r.job.hasClaims = r.job.hasClaims || c.hasPeriod()
+			})
 		}
 	}
 }
 
-// isDeclared reports whether r, which may be nil, is a job with an interval.
-func (r *run) isDeclared() bool { return r != nil && r.job != nil && r.job.interval != 0 }
+// declareSchedule applies a request with a schedule to its job, which it creates if necessary.
+func (t *Table) declareSchedule(name string, o *Options, c *claim) {
+	if r := t.runs.byName[name]; !r.isDeclared() || r.job.schedule == "" {
+		t.importSuccess(name, c)
+	}
+	t.updateRun(name, func(r *run) {
+		t.updateJob(r, Exclusive, 0, o.UnixMilli)
+		j := r.job
+		if j.schedule != o.Every || c.period.Start < j.countFrom {
+			j.countFrom = c.period.Start
+		}
+		j.schedule, j.interval, j.isExclusive, j.hasClaims = o.Every, 0, true, true
+	})
+}
 
-// isRun reports whether l is a job of which h is a run. Without an interval, the job's mode is
-// unknown, so its runs are the holds that become the previous hold.
+// isDeclared reports whether r, which may be nil, is a job with a schedule or an interval.
+func (r *run) isDeclared() bool {
+	return r != nil && r.job != nil && (r.job.interval != 0 || r.job.schedule != "")
+}
+
+// isRun reports whether l is a job of which h is a run. If only a prefix identifies the job, its runs
+// are the holds that become the previous hold.
 func (t *Table) isRun(l *lock, h *hold) bool {
-	r := t.runs.byName[l.name]
-	if r.isDeclared() {
+	switch r := t.runs.byName[l.name]; {
+	case r == nil || !r.isJob:
+		return false
+	case r.job != nil && r.job.countsOnlyClaims() && !t.predatesClaims(h):
+		return h.details().claim != nil
+	case r.isDeclared():
 		return h.mode == Exclusive || !r.job.isExclusive
 	}
-	return r != nil && r.isJob && t.replacesPrevious(l, h)
+	return t.replacesPrevious(l, h)
 }
 
 // updateJob applies a request to the job of r, which it creates if necessary.
@@ -119,8 +158,7 @@ func (t *Table) updateJob(r *run, mode Mode, interval time.Duration, now uint64)
 	}
 	r.isJob, r.job = true, j
 	if j.interval == 0 && interval != 0 {
-		j.countFrom = now
-		t.runs.declaredJobs++
+		j.countFrom, j.schedule = now, ""
 	}
 	j.interval = cmp.Or(interval, j.interval)
 	if interval != 0 {
@@ -137,14 +175,14 @@ func (t *Table) updateJob(r *run, mode Mode, interval time.Duration, now uint64)
 // It evicts only a job that has no interval, is not failing, and is neither in use nor among the
 // requested names. It prefers the lowest [job.rank], and then the least recently used job.
 func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
-	if t.runs.jobs().len()-t.runs.declaredJobs < MaxJobs {
+	if t.runs.jobs().len() < MaxJobs {
 		return true
 	}
 	var victim *run
 	victimRank := math.MaxInt
 	for r := range t.runs.jobs().all {
 		j := r.jobState()
-		if j.interval != 0 || j.result.Outcome.Unfinished() || j.rank() >= victimRank {
+		if j.result.Outcome.Unfinished() || j.rank() >= victimRank {
 			continue
 		}
 		isOverdue := j.succeededAt != 0 && j.dueAt() < cmp.Or(now, math.MaxUint64)
@@ -175,9 +213,6 @@ func (j *job) rank() int {
 
 // removeJob stops monitoring a lock. The record of unfinished work remains for the next holder.
 func (t *Table) removeJob(r *run) {
-	if r.isDeclared() {
-		t.runs.declaredJobs--
-	}
 	if r.result.Outcome.Unfinished() {
 		t.updateRun(r.name, func(r *run) { r.isJob, r.job = false, nil })
 	} else {
@@ -198,7 +233,9 @@ func (r *run) setLastRun(h *hold, result Result, endTime time.Duration, unixMill
 	}
 	if result.Outcome == locktypes.Succeeded {
 		j.hasRepeated = j.hasRepeated || j.succeededAt != 0
-		j.succeededAt, j.countFrom = j.endedAt, j.endedAt
+		if j.succeededAt = j.endedAt; j.schedule == "" {
+			j.countFrom = j.endedAt
+		}
 	}
 	j.metadata, j.account = h.extras().metadata, h.accountName()
 	if h.session != nil {
@@ -226,8 +263,8 @@ func (t *Table) endUnstarted(h *hold, o *Options) {
 	t.processFreed()
 }
 
-// ForgetJob removes a lock from the job table, until a request makes it a job again. The reply is
-// Gone if the lock is not a job. The command requires cluster version 8.
+// ForgetJob removes a lock from the job table, until a request makes it a job again, and forgets its
+// periods. The reply is Gone if the lock has neither. The command requires cluster version 8.
 type ForgetJob struct {
 	Header
 	Name string
@@ -247,11 +284,16 @@ func (c *ForgetJob) validate(uint64) error {
 }
 
 func (c *ForgetJob) apply(t *Table) Reply {
-	if !t.isJob(c.Name) {
-		return Reply{Code: Gone}
+	reply := Reply{Code: Gone}
+	if t.isJob(c.Name) {
+		t.removeJob(t.runs.byName[c.Name])
+		reply.Code = OK
 	}
-	t.removeJob(t.runs.byName[c.Name])
-	return Reply{Code: OK}
+	if g := t.ledgers.byName[c.Name]; g != nil {
+		t.removeLedger(g)
+		reply.Code = OK
+	}
+	return reply
 }
 
 // size returns an upper bound on the encoded size of j, which may be nil.
@@ -259,7 +301,19 @@ func (j *job) size() int {
 	if j == nil {
 		return 0
 	}
-	return 89 + len(j.result.Message) + len(j.metadata) + len(j.account)
+	size := 89 + len(j.result.Message) + len(j.metadata) + len(j.account)
+	if j.hasScheduleFields() {
+		size += 16 + len(j.schedule)
+	}
+	return size
+}
+
+func (s *jobSchedule) appendSchedule(b []byte) []byte {
+	return session.AppendBool(binary.AppendUvarint(session.AppendBytes(b, s.schedule), s.missed), s.hasClaims)
+}
+
+func readJobSchedule(c *session.Cursor) jobSchedule {
+	return jobSchedule{schedule: string(c.Bytes(locktypes.MaxScheduleLen)), missed: c.Uint64(), hasClaims: c.Bool()}
 }
 
 func (j *job) appendTo(b []byte) []byte {

@@ -21,14 +21,24 @@ type JobDetails struct {
 	Job
 	// Interval is the expected time between successes, or 0 if no request has declared it.
 	Interval time.Duration
-	// Due is the time after which the job is overdue, or the zero time if no success is expected.
+	// Due is the time after which a job without a schedule is overdue, or the zero time if no success
+	// is expected.
 	Due time.Time
-	// Slack is the part of the time until Due that exceeds the interval.
-	Slack time.Duration
+	// Schedule is the job's schedule, or its zero value.
+	Schedule JobSchedule
 	// Last is the last run that ended. Its token is 0 if there is none.
 	Last JobRun
 	// Running is the oldest hold whose work has not ended. Its token is 0 if there is none.
 	Running ActiveHold
+}
+
+// JobSchedule is the state of a job with a schedule. Its times are Unix times in milliseconds.
+type JobSchedule struct {
+	Text      string   // see Options.Every
+	Since     uint64   // start of the first period that was requested
+	Successes []Period // the recent periods that have succeeded, oldest first
+	Running   Period   // period of the run in progress, or zero
+	Missed    uint64   // end of the last period without a success that a success has followed, or 0
 }
 
 // JobRun describes a run that has ended. Below cluster version 8, it has only a token, and a result
@@ -53,30 +63,49 @@ func (t *Table) Jobs() iter.Seq[Job] {
 	}
 }
 
-// JobRoom returns the number of jobs that can be added before either limit of [MaxJobs] is reached.
+// JobRoom returns the number of jobs that can be added before one of the limits on jobs is reached.
 func (t *Table) JobRoom() int {
-	declared := t.runs.declaredJobs
-	return max(MaxJobs-max(declared, t.runs.jobs().len()-declared), 0)
+	return max(min(t.maxDeclaredJobs()-t.runs.declared.len(), locktypes.MaxJobs-t.ledgers.expiring,
+		MaxJobs-t.runs.jobs().len()), 0)
 }
 
-// JobTable iterates over all monitored locks, least recently used first.
-func (t *Table) JobTable() iter.Seq[JobDetails] {
+// JobTable iterates over all monitored locks, in order of name.
+func (t *Table) JobTable() iter.Seq[JobDetails] { return t.JobsFrom("") }
+
+// JobsFrom is like [Table.JobTable], but omits the names that are less than from.
+func (t *Table) JobsFrom(from string) iter.Seq[JobDetails] {
 	return func(yield func(JobDetails) bool) {
-		for r := range t.runs.jobs().all {
-			j := r.jobState()
-			d := JobDetails{
-				Job:      Job{Name: r.name, Outcome: j.result.Outcome, LastSuccess: wallTime(j.succeededAt)},
-				Interval: j.interval, Due: wallTime(j.dueAt()), Slack: j.slack(), Running: t.runningHold(r),
-				Last: JobRun{
-					Token: j.token, Result: j.result, Ended: wallTime(j.endedAt), Took: j.took,
-					Metadata: j.metadata, Account: j.account,
-				},
-			}
-			if !yield(d) {
+		for _, r := range t.runs.sortedJobs[t.runs.jobIndex(from):] {
+			if !yield(t.jobDetails(r)) {
 				return
 			}
 		}
 	}
+}
+
+func (t *Table) jobDetails(r *run) JobDetails {
+	j := r.jobState()
+	d := JobDetails{
+		Job:      Job{Name: r.name, Outcome: j.result.Outcome, LastSuccess: wallTime(j.succeededAt)},
+		Interval: j.interval, Running: t.runningHold(r),
+		Last: JobRun{
+			Token: j.token, Result: j.result, Ended: wallTime(j.endedAt), Took: j.took,
+			Metadata: j.metadata, Account: j.account,
+		},
+	}
+	if j.schedule == "" {
+		d.Due = wallTime(j.dueAt())
+		return d
+	}
+	d.Schedule = JobSchedule{
+		Text: j.schedule, Since: j.countFrom, Successes: t.ledgers.byName[r.name].successes(), Missed: j.missed,
+	}
+	if d.Running.Token != 0 {
+		if c := t.locks[r.name].holder(d.Running.Token).details().claim; c != nil {
+			d.Schedule.Running = c.period
+		}
+	}
+	return d
 }
 
 func (t *Table) runningHold(r *run) ActiveHold {

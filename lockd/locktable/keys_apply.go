@@ -49,7 +49,7 @@ func (t *Table) changeKeys(c *clientSession, cmd *UpdateKeys, names []string) Re
 	if code := t.checkKeys(c, cmd); code != OK {
 		return Reply{Code: code}
 	}
-	t.markJobs(names, Exclusive, cmd.options())
+	t.markJobs(names, Exclusive, cmd.options(), nil)
 	reply := Reply{Code: OK}
 	if cmd.HasPut() {
 		reply.Token = t.lastToken + 1

@@ -109,6 +109,8 @@ func (l *Loader) read(r Record) (row, error) {
 		return l.readRevocation(key, c)
 	case keyRun:
 		return l.readRun(string(key), c)
+	case keyLedger:
+		return l.readLedger(string(key), c)
 	case keyTombstone:
 		return l.readTombstone(string(key), c)
 	}
@@ -193,20 +195,23 @@ func readOwnLimit(c *session.Cursor, version byte) uint32 {
 	return limit
 }
 
-// readAnyHold reads a hold record, including the prefixes holdWithLimit and holdWithWorkEnd.
+// readAnyHold reads a hold record, including the prefixes holdWithClaim, holdWithLimit and
+// holdWithWorkEnd.
 func (l *Loader) readAnyHold(key []byte, c session.Cursor) (*hold, error) {
+	claim := readClaim(&c, holdWithClaim)
 	limit, read := readOwnLimit(&c, holdWithLimit), l.readHold
 	if rest := c; rest.Byte() == holdWithWorkEnd {
 		c, read = rest, l.readHoldWithWorkEnd
 	}
 	h, err := read(key, c)
-	if err != nil || limit == 0 {
+	if err != nil || (limit == 0 && claim == nil) {
 		return h, err
 	}
-	if h.mode != Slot || h.extra == nil {
+	if (limit != 0 && h.mode != Slot) || h.extra == nil {
 		return nil, session.ErrRange
 	}
-	h.mutableDetails().limit = limit
+	d := h.mutableDetails()
+	d.limit, d.claim = limit, claim
 	return h, nil
 }
 
@@ -348,7 +353,11 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 	if err := parseKey(key, &loaded.sessionIndex, &w.seq); err != nil {
 		return nil, err
 	}
-	x := waiterExtra{limit: readOwnLimit(&c, waiterWithLimit)}
+	x := waiterExtra{claim: readClaim(&c, waiterWithClaim)}
+	if x.claim != nil {
+		x.recheckAt = c.Duration()
+	}
+	x.limit = readOwnLimit(&c, waiterWithLimit)
 	v := c.Byte()
 	if v < recordVersion || v > waiterWithRetry {
 		return nil, fmt.Errorf("unknown record version %d", v)
@@ -384,7 +393,7 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
-	if x.limit != 0 && w.mode != Slot {
+	if (x.limit != 0 && w.mode != Slot) || (x.recheckAt != 0 && !x.claim.hasPeriod()) {
 		return nil, session.ErrRange
 	}
 	w.pos, w.extra = makePosition(priority, index), newWaiterExtra(x)

@@ -174,8 +174,15 @@ type waiterExtra struct {
 	minHold time.Duration // see Acquire.MinHold
 	limit   uint32        // own limit; 0 if the waiter has the limit of its locks
 
-	retryFailed bool // see Options.RetryFailed
+	retryFailed bool // see standby.go
+
+	claim *claim // nil unless the request is a run
+	// recheckAt is the cluster time at which Table.recheck examines a run, or 0.
+	recheckAt time.Duration
 }
+
+// isStandby reports whether the waiter leaves the queue if another run of its job succeeds.
+func (w *waiter) isStandby() bool { return w.extras().retryFailed || w.extras().claim.hasPeriod() }
 
 var emptyWaiterExtra waiterExtra
 
@@ -266,6 +273,14 @@ func (l *lock) holder(token uint64) *hold {
 		return l.soleHold
 	}
 	return nil
+}
+
+// firstHolder returns the oldest hold of the lock, or nil.
+func (l *lock) firstHolder() *hold {
+	if l.expanded != nil {
+		return l.expanded.holders.first()
+	}
+	return l.soleHold
 }
 
 // isEmpty reports whether the lock has no holds, no waiters and no fixed limit.

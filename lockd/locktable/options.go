@@ -87,6 +87,16 @@ func validateOptions(cmd Command) error {
 
 func (c *Acquire) validateJobOptions() error {
 	switch o := c.Options; {
+	case o.Every == "" && (o.Attempts != 0 || o.Completed != 0 || o.Period != Period{}):
+		return errors.New(`options: "attempts" and "completed" require "every"`)
+	case o.Every != "" && (len(c.Names) > 1 || c.Mode != Exclusive):
+		return errors.New(`options: "every" requires one exclusive lock`)
+	case o.Every != "" && (c.MinHold != 0 || c.Reentrant || o.RetryFailed || o.ExpectEvery != 0):
+		return errors.New(`options: "every" excludes min_hold, reentrant, "retry failed" and "expect every"`)
+	case o.Every != "" && (o.Period.Start == 0 || o.Period.End <= o.Period.Start || o.Period.End > locktypes.MaxUnixMilli):
+		return errors.New(`options: the schedule has no period at the time "started at"`)
+	case o.Completed != 0 && (o.StartedAt == 0 || o.NotStarted || c.Wait != 0 || c.LeaseTTL != 0):
+		return errors.New(`options: "completed" requires "started at", and excludes "not started", wait and lease`)
 	case o.RetryFailed && (c.MinHold == 0 || len(c.Names) > 1 || c.Mode != Exclusive):
 		return errors.New(`options: "retry failed" requires a minimum hold time and one exclusive lock`)
 	case o.NotStarted && o.Result.Outcome != locktypes.Failed:
@@ -100,6 +110,9 @@ func (c *Acquire) validateJobOptions() error {
 // optionsVersion returns the cluster version that the options of cmd require.
 func optionsVersion(cmd Command) uint64 {
 	o := cmd.header().Options
+	if o.StartedAt != 0 || o.Every != "" || o.Attempts != 0 || o.Completed != 0 || o.Period != (Period{}) {
+		return VersionPeriods
+	}
 	isNewer := o.RetryFailed || o.NotStarted || o.ExpectEvery != 0
 	switch cmd.(type) {
 	case *Acquire:
@@ -119,7 +132,8 @@ func appliesTo(tag locktypes.OptionTag, cmd Command) bool {
 	switch c := cmd.(type) {
 	case *Acquire:
 		isResult := tag <= locktypes.TagMessage
-		return marksJob || tag.IsForJobs() || (isResult && c.Options.NotStarted)
+		isPeriod := tag == locktypes.TagPeriodStart || tag == locktypes.TagPeriodEnd
+		return marksJob || isPeriod || tag.IsForJobs() || (isResult && c.Options.NotStarted)
 	case *UpdateKeys:
 		return marksJob
 	case *Release:

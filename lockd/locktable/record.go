@@ -67,6 +67,10 @@ const holdWithRetry = 10
 // a complete record of one of the other versions.
 const holdWithLimit = 11
 
+// holdWithClaim is the version of a run's record. It consists of the claim followed by a complete
+// record of one of the other versions.
+const holdWithClaim = 12
+
 func (h *hold) appendValue(b []byte) []byte {
 	x := h.extras()
 	version := byte(recordVersion)
@@ -85,6 +89,9 @@ func (h *hold) appendValue(b []byte) []byte {
 	}
 	if s.breakMark != nil && s.breakMark.Account != "" {
 		version = holdWithOperator
+	}
+	if s.claim != nil {
+		b = s.claim.appendTo(append(b, holdWithClaim))
 	}
 	if s.limit != 0 {
 		b = binary.AppendUvarint(append(b, holdWithLimit), uint64(s.limit))
@@ -193,6 +200,10 @@ const waiterWithRetry = 4
 // followed by a complete record of one of the other versions.
 const waiterWithLimit = 5
 
+// waiterWithClaim is the version of a queued run's record. It consists of the claim and the time of
+// the next recheck, followed by a complete record of one of the other versions.
+const waiterWithClaim = 6
+
 // hasOptions reports whether the record of the waiter needs the fields of waiterWithOptions.
 func (w *waiter) hasOptions() bool {
 	return w.outcome.Code == 0 &&
@@ -201,6 +212,9 @@ func (w *waiter) hasOptions() bool {
 
 func (w *waiter) appendValue(b []byte) []byte {
 	x, hasOptions := w.extras(), w.hasOptions()
+	if x.claim != nil && w.outcome.Code == 0 {
+		b = session.AppendDuration(x.claim.appendTo(append(b, waiterWithClaim)), x.recheckAt)
+	}
 	if x.limit != 0 && w.outcome.Code == 0 {
 		b = binary.AppendUvarint(append(b, waiterWithLimit), uint64(x.limit))
 	}

@@ -270,8 +270,9 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 		t.accounts[cmd.For.Name].atHoldQuota(cmd.For) {
 		return Reply{Code: HoldQuota}
 	}
+	old := oldLease.details()
 	x := newHoldExtra(locks, oldLease.extra.delay, cmd.NewID, paddedTTL(cmd.TTL), oldLease.extra.value,
-		slices.Clone(cmd.Metadata), newHoldDetails(oldLease.details().count, oldLease.details().limit, 0))
+		slices.Clone(cmd.Metadata), newHoldDetails(old.count, old.limit, 0, old.claim))
 	x.takenFrom = oldLease.token
 	if t.takeoverKeepsSlots() {
 		x.inheritSlots(oldLease)

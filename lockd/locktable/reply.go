@@ -74,9 +74,22 @@ const (
 	HoldQuota Code = 25
 	// WaitQuota means that the account has reached its wait quota.
 	WaitQuota Code = 26
-	// Skipped means that another holder has succeeded; see Options.RetryFailed. It is also the
-	// reply to a request with Options.NotStarted.
+	// Skipped means that the period of a run has succeeded. It is also the reply to a request with
+	// Options.NotStarted or Options.Completed.
 	Skipped Code = 27
+	// RunFailed means that the last run in the period has failed, and that the request has no attempt
+	// left or cannot wait for one.
+	RunFailed Code = 28
+	// RunBlocked means that a run has given up because of other work, or the run of an earlier period.
+	RunBlocked Code = 29
+	// RunUnfinished means that a run with a schedule has given up during another run of its period.
+	RunUnfinished Code = 30
+	// PeriodOver means that the period of a run has ended without a success.
+	PeriodOver Code = 31
+	// ClockAhead means that the period of a run is too far in the future on the node's clock.
+	ClockAhead Code = 32
+	// JobTableFull means that the job of a run would exceed [locktypes.MaxJobs].
+	JobTableFull Code = 33
 )
 
 // EndReason is the reason that a hold or session ended.
@@ -185,7 +198,7 @@ type Effect struct {
 type Timing struct {
 	Name string // first name of the waiter or hold
 	Took time.Duration
-	Code Code      // outcome of a waiter: Granted, TimedOut, Embargo, Cancelled, AlreadyHeld or Skipped
+	Code Code      // outcome of a waiter: Granted, TimedOut, Embargo, Cancelled, AlreadyHeld, or that of a run
 	How  EndReason // end reason of a hold
 }
 

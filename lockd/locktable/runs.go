@@ -43,12 +43,32 @@ type run struct {
 
 type runs struct {
 	byName map[string]*run
-	// order has the records of each outcome, by key. The jobs take the place of NoOutcome.
-	order        [locktypes.Interrupted + 1]orderedList[run]
-	declaredJobs int // number of jobs with an interval
+	// order has the records of each outcome, by key. The jobs that only a prefix selects take the
+	// place of NoOutcome.
+	order      [locktypes.Interrupted + 1]orderedList[run]
+	declared   orderedList[run] // the jobs with a schedule or an interval, by key
+	sortedJobs []*run           // all jobs, by name
+}
+
+// jobIndex returns the position of the first job in sortedJobs whose name is not less than name.
+func (s *runs) jobIndex(name string) int {
+	i, _ := slices.BinarySearchFunc(s.sortedJobs, name, func(r *run, name string) int { return cmp.Compare(r.name, name) })
+	return i
+}
+
+// indexJob adds r to sortedJobs or removes it.
+func (s *runs) indexJob(r *run, isJob bool) {
+	if i := s.jobIndex(r.name); isJob {
+		s.sortedJobs = slices.Insert(s.sortedJobs, i, r)
+	} else {
+		s.sortedJobs = slices.Delete(s.sortedJobs, i, i+1)
+	}
 }
 
 func (s *runs) listOf(r *run) *orderedList[run] {
+	if r.isDeclared() {
+		return &s.declared
+	}
 	if r.isJob {
 		return s.jobs()
 	}
@@ -64,13 +84,19 @@ func (t *Table) updateRun(name string, update func(*run)) {
 	} else {
 		t.runs.listOf(r).remove(r.key)
 	}
-	update(r)
+	wasJob := r.isJob
+	if update(r); r.isJob != wasJob {
+		t.runs.indexJob(r, r.isJob)
+	}
 	r.key, r.at = t.nextOrdinal(), t.clock
 	t.runs.listOf(r).push(r.key, r)
 	t.touch(r)
 }
 
 func (t *Table) removeRun(r *run) {
+	if r.isJob {
+		t.runs.indexJob(r, false)
+	}
 	r.removed = true
 	delete(t.runs.byName, r.name)
 	t.runs.listOf(r).remove(r.key)
@@ -98,7 +124,12 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 	isKept := details != nil && details == h.details().workEnd
 	endsWork := t.recordsJobDetails() && !isKept && !isTakeover
 	// A standby without an outcome may have missed its grant, so it must not hide a failure.
-	isUnreported := h.details().retryFailed && e.Result.After(reason).Outcome == locktypes.NoOutcome
+	c, outcome := h.details().claim, e.Result.After(reason).Outcome
+	isUnreported := outcome == locktypes.NoOutcome && (h.details().retryFailed || (c.hasPeriod() && c.attempts != 1))
+	// An operator who breaks a run without a schedule permits another one at once.
+	if endsWork && c.hasPeriod() && (c.isScheduled || reason != Broken || outcome == locktypes.Succeeded) {
+		t.recordAttempt(h.lock.name, c, outcome)
+	}
 	for l := range h.locks {
 		r := t.runs.byName[l.name]
 		endsRun := endsWork && !isUnreported && t.isRun(l, h)
@@ -111,7 +142,7 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 			}
 			continue
 		}
-		if endsWork && h.mode == Exclusive && details.isSuccess() {
+		if endsWork && h.mode == Exclusive && details.isSuccess() && (c != nil || t.predatesClaims(h)) {
 			t.skipStandbys(l)
 		}
 		if e.Result.Outcome == locktypes.NoOutcome && (r == nil || !r.isJob) {
@@ -131,6 +162,9 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 				r.succeededAt = max(r.succeededAt, e.UnixMilli)
 			}
 		})
+	}
+	if endsWork && c != nil {
+		h.extra.details.claim = nil
 	}
 }
 
@@ -197,7 +231,14 @@ const runPinned = 2
 // one of the other versions.
 const runWithJob = 3
 
+// runWithSchedule is the version of a run record that consists of the fields that cluster version 9
+// adds to a job, followed by a complete record of the version runWithJob.
+const runWithSchedule = 4
+
 func (r *run) appendValue(b []byte) []byte {
+	if r.job != nil && r.job.hasScheduleFields() {
+		b = r.job.appendSchedule(append(b, runWithSchedule))
+	}
 	if r.job != nil {
 		b = r.job.appendTo(append(b, runWithJob))
 	}
@@ -214,9 +255,13 @@ func (r *run) appendValue(b []byte) []byte {
 func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 	version := c.Byte()
 	var j *job
+	var schedule jobSchedule
+	if version == runWithSchedule {
+		schedule, version = readJobSchedule(&c), c.Byte()
+	}
 	if version == runWithJob {
 		j = readJob(&c)
-		version = c.Byte()
+		j.jobSchedule, version = schedule, c.Byte()
 	}
 	if version != recordVersion && version != runPinned && !c.Failed() {
 		return nil, fmt.Errorf("unknown record version %d", version)
@@ -236,9 +281,6 @@ func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 		return nil, session.ErrRange
 	}
 	l.table.runs.byName[name] = r
-	if r.isDeclared() {
-		l.table.runs.declaredJobs++
-	}
 	return r, nil
 }
 
@@ -247,5 +289,9 @@ func (s *runs) buildOrder() {
 	byKey := func(a, b *run) int { return cmp.Compare(a.key, b.key) }
 	for _, r := range slices.SortedFunc(maps.Values(s.byName), byKey) {
 		s.listOf(r).push(r.key, r)
+		if r.isJob {
+			s.sortedJobs = append(s.sortedJobs, r)
+		}
 	}
+	slices.SortFunc(s.sortedJobs, func(a, b *run) int { return cmp.Compare(a.name, b.name) })
 }

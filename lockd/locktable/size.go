@@ -81,6 +81,9 @@ func (h *hold) size() (encoded, memory int) {
 		if s.breakMark != nil {
 			payload += 64 + len(s.breakMark.By) + len(s.breakMark.Reason) + len(s.breakMark.Account)
 		}
+		if s.claim != nil {
+			payload += maxClaimSize
+		}
 		if s.hasMinHold() {
 			encoded += 16
 		}
@@ -112,6 +115,9 @@ func (w *waiter) size() (encoded, memory int) {
 	}
 	if w.outcome.Code == 0 && w.extras().limit != 0 {
 		encoded += 4
+	}
+	if w.outcome.Code == 0 && w.extras().claim != nil {
+		encoded, memory = encoded+maxClaimSize+10, memory+maxClaimSize
 	}
 	if w.hasOptions() {
 		encoded += 32

@@ -6,7 +6,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
-// This file implements Options.RetryFailed, which requires cluster version 8.
+// This file implements Options.RetryFailed as cluster version 8 defines it, for stored logs and for
+// the requests that are in progress during an upgrade. From version 9 on, see claim.go.
 //
 // A waiter with that option is a standby. It waits for one exclusive lock. When an exclusive holder
 // succeeds, the lock records the index of that entry, which makes all earlier standbys obsolete at
@@ -17,10 +18,7 @@ func (t *Table) hasSucceeded(l *lock) bool {
 	if l == nil {
 		return false
 	}
-	h := l.soleHold
-	if l.expanded != nil {
-		h = l.expanded.holders.first()
-	}
+	h := l.firstHolder()
 	return h != nil && h.mode == Exclusive && t.isValid(h) && h.details().workEnd.isSuccess()
 }
 

@@ -17,6 +17,8 @@ type Table struct {
 	incarnation    [16]byte
 	embargoEnd     time.Duration // cluster time before which no locks are granted
 	incarnationEnd session.End   // end record of the sessions of the previous incarnation
+	// lastUnclaimedToken is the last token that was issued before cluster version 9.
+	lastUnclaimedToken uint64
 
 	sessions        *session.Table[holdings]
 	sessionsByIndex orderedList[holdings] // the same sessions, ordered by index
@@ -27,6 +29,7 @@ type Table struct {
 	deferredLocks   orderedList[expandedState] // locks with deferred grants, by deferredKey
 	tombstones      tombstones
 	runs            runs
+	ledgers         ledgers
 	brokenHolds     map[uint64]*hold        // session holds that await an EndBroken, by token
 	revocations     orderedList[revocation] // by entry index
 	// takeovers maps the token of a lease that was taken over to the lease that replaced it.
@@ -101,6 +104,7 @@ func NewTable() *Table {
 		keysByOwner: make(map[keyOwner]int),
 		tombstones:  tombstones{byName: make(map[string]*tombstone)},
 		runs:        runs{byName: make(map[string]*run)},
+		ledgers:     ledgers{byName: make(map[string]*ledger)},
 	}
 	t.intern = t.internName
 	return t

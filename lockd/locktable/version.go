@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
@@ -45,6 +46,9 @@ const (
 	// requests for a semaphore have different limits. It rejects a request for more slots than
 	// SetSlots allows, and reports a wait that the embargo has outlasted as Embargo.
 	VersionServices = 9
+	// VersionPeriods adds the options StartedAt, Every, Attempts and Completed, stores the periods of
+	// jobs, and raises the limit on jobs. Other work under a job's lock is no longer a run.
+	VersionPeriods = 9
 	// MinVersion is the oldest cluster version at which a node serves clients. The rules of the
 	// versions before it remain so that stored logs replay with their original results.
 	MinVersion = 8
@@ -168,6 +172,17 @@ func (t *Table) reportsEmbargoToWaiters() bool { return t.version >= VersionServ
 // of searching the newest holds of the session.
 func (t *Table) findsHoldsByToken() bool { return t.version >= VersionServices }
 
+// storesPeriods reports whether runs have claims, and the table has ledgers.
+func (t *Table) storesPeriods() bool { return t.version >= VersionPeriods }
+
+// maxDeclaredJobs returns the limit on the jobs with a schedule or an interval.
+func (t *Table) maxDeclaredJobs() int {
+	if t.storesPeriods() {
+		return locktypes.MaxJobs
+	}
+	return MaxJobs
+}
+
 // ErrVersion is wrapped by the error for a cluster version above [MaxVersion].
 var ErrVersion = errors.New("a newer build of lockd is required")
 
@@ -204,6 +219,9 @@ func (t *Table) upgrade(c *Upgrade) Reply {
 		// those records have been removed.
 		return Reply{Code: Ignored}
 	}
+	if !t.storesPeriods() && c.Version >= VersionPeriods {
+		t.lastUnclaimedToken = t.lastToken
+	}
 	t.version = max(t.version, c.Version)
 	return Reply{Code: OK}
 }
@@ -234,7 +252,11 @@ func (t *Table) appendMeta(b []byte) []byte {
 	b = session.AppendDuration(b, t.embargoEnd)
 	b = append(b, t.incarnationEnd.How)
 	b = binary.AppendUvarint(b, t.incarnationEnd.Index)
-	return session.AppendDuration(b, t.incarnationEnd.Clock)
+	b = session.AppendDuration(b, t.incarnationEnd.Clock)
+	if t.storesPeriods() {
+		b = binary.AppendUvarint(b, t.lastUnclaimedToken)
+	}
+	return b
 }
 
 func (t *Table) readMeta(meta []byte) error {
@@ -253,6 +275,9 @@ func (t *Table) readMeta(meta []byte) error {
 	c.Fixed(t.incarnation[:])
 	t.embargoEnd = c.Duration()
 	t.incarnationEnd = session.End{How: uint8(readEndReason(&c)), Index: c.Uint64(), Clock: c.Duration()}
+	if t.storesPeriods() {
+		t.lastUnclaimedToken = c.Uint64()
+	}
 	if err := c.Close(); err != nil {
 		return fmt.Errorf("%w: meta: %w", ErrCorrupt, err)
 	}

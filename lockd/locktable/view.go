@@ -86,7 +86,7 @@ type Waiter struct {
 	Count int
 	// Account is the authenticated identity of the waiter, or empty if it has none.
 	Account string
-	// Standby is true if the request has Options.RetryFailed.
+	// Standby is true if the request is a run that another run's success would skip.
 	Standby bool
 }
 
@@ -338,7 +338,7 @@ func waiterView(w *waiter) Waiter {
 		Mode:     w.mode,
 		Since:    w.since,
 		Until:    w.timeoutAt,
-		Standby:  w.extras().retryFailed,
+		Standby:  w.isStandby(),
 		Value:    w.value,
 		Metadata: effectiveMetadata(w.metadata, w.session),
 		Priority: priorityOf(w.pos),

@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -8,7 +9,7 @@ import (
 )
 
 // enqueue adds a request to the queues of all its locks.
-func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
+func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*lock) Reply {
 	w := &waiter{
 		pos: makePosition(a.Priority, t.index), session: c, seq: a.Seq, owner: a.Owner,
 		locks: slices.Clone(locks), since: t.clock,
@@ -16,7 +17,8 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 		value: slices.Clone(a.Value), metadata: slices.Clone(a.Metadata), count: a.Count,
 		extra: newWaiterExtra(waiterExtra{
 			leaseID: a.LeaseID, ttl: paddedTTL(a.LeaseTTL), parent: a.Parent, minHold: a.MinHold,
-			limit: t.ownLimit(a), retryFailed: a.options().RetryFailed,
+			limit: t.ownLimit(a), retryFailed: a.options().RetryFailed && !claim.hasPeriod(),
+			claim: claim, recheckAt: t.firstRecheck(locks[0], claim),
 		}),
 	}
 	if a.MinHold > 0 {
@@ -49,8 +51,8 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 }
 
 func (t *Table) setWaiterDeadline(w *waiter) {
-	if w.timeoutAt != Forever {
-		w.deadline = &deadline{at: w.timeoutAt, index: w.index(), waiter: w}
+	if at := min(w.timeoutAt, cmp.Or(w.extras().recheckAt, Forever)); at != Forever {
+		w.deadline = &deadline{at: at, index: w.index(), waiter: w}
 		t.deadlines.add(w.deadline)
 	}
 }
@@ -59,7 +61,7 @@ func (t *Table) setWaiterDeadline(w *waiter) {
 func (t *Table) grantWaiter(w *waiter) {
 	locks := w.locks
 	x := newHoldExtra(locks, w.delay, w.extras().leaseID, w.extras().ttl, w.value, w.metadata,
-		newHoldDetails(w.count, w.extras().limit, w.extras().parent))
+		newHoldDetails(w.count, w.extras().limit, w.extras().parent, w.extras().claim))
 	x = t.withMinHold(x, w.session, t.remainingMinHold(w), w.extras().retryFailed)
 	t.removeFromQueues(w)
 	r := t.grant(w.session, w.owner, w.mode, locks, x)

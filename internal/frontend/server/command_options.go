@@ -1,12 +1,14 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/schedule"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -14,7 +16,9 @@ import (
 // setOptions copies the option list of a request to its command, and adds the options of this node.
 // It returns a rejection if an option is invalid, or if it is unsupported and not droppable.
 func (s *Server) setOptions(cmd locktable.Command, list []wire.Option, arrivedAt time.Time) *result {
-	if len(list) == 0 && len(s.opts.JobPrefixes) == 0 {
+	a, _ := cmd.(*locktable.Acquire)
+	mayBeRun := a != nil && (len(list) > 0 || a.MinHold != 0)
+	if len(list) == 0 && len(s.opts.JobPrefixes) == 0 && !mayBeRun {
 		return nil
 	}
 	o, res := parseOptions(list)
@@ -22,13 +26,36 @@ func (s *Server) setOptions(cmd locktable.Command, list []wire.Option, arrivedAt
 		return res
 	}
 	o.Jobs = s.selectJobs(cmd)
-	requestsJob := o.Jobs != 0 || o.ExpectEvery != 0
-	if o.Result.Outcome != locktypes.NoOutcome || requestsJob {
+	if o.Result.Outcome != locktypes.NoOutcome || o.Jobs != 0 || mayBeRun {
 		o.UnixMilli = unixMilli(arrivedAt)
 	}
-	if len(list) > 0 || o.Jobs != 0 {
+	if res := s.setPeriod(&o); res != nil {
+		return res
+	}
+	if len(list) > 0 || o.UnixMilli != 0 {
 		locktable.SetOptions(cmd, new(o))
 	}
+	return nil
+}
+
+// setPeriod selects the period of a request with a schedule. It does not compare the period with the
+// node's clock, because only the lock table can tell a late request from the retry of a granted one.
+func (s *Server) setPeriod(o *locktable.Options) *result {
+	if s.version.Load() < locktable.VersionPeriods {
+		if o.Every != "" || o.Attempts != 0 || o.Completed != 0 {
+			return rejection(wire.Unsupported, 0, fmt.Sprintf(
+				"a schedule requires cluster version %d; finish the upgrade of all nodes", locktable.VersionPeriods))
+		}
+		o.StartedAt = 0
+	}
+	if o.Every == "" {
+		return nil
+	}
+	parsed, err := schedule.Parse(o.Every)
+	if err != nil {
+		return rejection(wire.Invalid, 0, err.Error())
+	}
+	o.Period, _ = parsed.RunPeriod(time.UnixMilli(int64(cmp.Or(o.StartedAt, o.UnixMilli)))) // the table validates it
 	return nil
 }
 

@@ -9,7 +9,8 @@ import (
 // namesHolder reports whether an outcome with the code names a conflicting holder. That needs no
 // access check, because the permission to hold a lock includes the permission to see it.
 func namesHolder(code locktable.Code) bool {
-	return code == locktable.Held || code == locktable.TimedOut || code == locktable.Skipped
+	return code == locktable.Held || code == locktable.TimedOut || code == locktable.Skipped ||
+		code == locktable.RunBlocked || code == locktable.RunUnfinished
 }
 
 // holderAgainstCommand returns the identity of a holder that conflicts with an Acquire, or "".

@@ -12,8 +12,14 @@ import (
 )
 
 // Jobs returns this node's copy of the job table, sorted by name. It bypasses the access rules.
-func (s *Server) Jobs() (jobs []wire.Job) {
-	s.opts.State.View(func(t *locktable.Table) { jobs = s.jobRows(t, s.estimateClock(t), time.Now()) })
+func (s *Server) Jobs() []wire.Job {
+	var details []locktable.JobDetails
+	var clock time.Duration
+	s.opts.State.View(func(t *locktable.Table) { details, clock = slices.Collect(t.JobTable()), s.estimateClock(t) })
+	jobs, now := make([]wire.Job, len(details)), time.Now()
+	for i := range details {
+		jobs[i] = s.jobRow(&details[i], clock, now)
+	}
 	return jobs
 }
 
@@ -21,65 +27,43 @@ func (s *Server) Jobs() (jobs []wire.Job) {
 func (s *Server) listJobs(t *locktable.Table, q *query, req *wire.ListJobs, clock time.Duration) *wire.JobsReply {
 	now, budget := time.Now(), page.Budget(page.MaxBytes)
 	reply := &wire.JobsReply{ID: q.id, Now: unixMilli(now), Full: t.JobRoom() == 0}
-	for _, job := range s.jobRows(t, clock, now) {
-		isVisible := q.identity == nil || maySee(q.identity, job.Name)
-		if !isVisible || job.Name <= req.After || !strings.HasPrefix(job.Name, req.Prefix) {
+	for d := range t.JobsFrom(max(req.Prefix, req.After)) {
+		if !strings.HasPrefix(d.Name, req.Prefix) {
+			break
+		}
+		if d.Name == req.After || (q.identity != nil && !maySee(q.identity, d.Name)) {
 			continue
 		}
-		last, running := &job.Last, &job.Running
+		last, running := &d.Last, &d.Running
 		reply.More = len(reply.Jobs) == wire.MaxEntries ||
-			!budget.Reserve(len(job.Name), len(last.Metadata), len(last.Account), len(last.Result.Message)) ||
-			!budget.Reserve(len(running.Metadata), len(running.Account))
+			!budget.Reserve(len(d.Name), len(last.Metadata), len(last.Account), len(last.Result.Message)) ||
+			!budget.Reserve(len(running.Metadata), len(running.Account), len(d.Schedule.Text))
 		if reply.More {
 			break
 		}
-		reply.Jobs = append(reply.Jobs, job)
+		reply.Jobs = append(reply.Jobs, s.jobRow(&d, clock, now))
 	}
 	return reply
 }
 
-func (s *Server) jobRows(t *locktable.Table, clock time.Duration, now time.Time) []wire.Job {
-	var jobs []wire.Job
-	for d := range t.JobTable() {
-		job := wire.Job{
-			Name: d.Name, Interval: d.Interval, LastSuccess: unixMilli(d.LastSuccess), Due: unixMilli(d.Due),
-			Last: wire.JobRun{
-				Token: d.Last.Token, Duration: d.Last.Took, Ended: unixMilli(d.Last.Ended), Result: d.Last.Result,
-				Metadata: d.Last.Metadata, Account: d.Last.Account,
-			},
-		}
-		if h := &d.Running; h.Token != 0 {
-			age := max(clock-h.Since, s.history.Age(now, h.Since)) // as in list
-			job.Running = wire.JobRun{Token: h.Token, Duration: age, Metadata: h.Metadata, Account: h.Account}
-		}
-		job.Status = jobStatus(&d, job.Running.Duration, now)
-		if d.Interval == 0 && !s.hasJobPrefix(d.Name) {
-			job.Status, job.Due = locktypes.JobUnmonitored, 0
-		}
-		jobs = append(jobs, job)
+func (s *Server) jobRow(d *locktable.JobDetails, clock time.Duration, now time.Time) wire.Job {
+	job := wire.Job{
+		Name: d.Name, Interval: d.Interval, Schedule: d.Schedule.Text, LastSuccess: unixMilli(d.LastSuccess),
+		Status: locktypes.JobUnmonitored,
+		Last: wire.JobRun{
+			Token: d.Last.Token, Duration: d.Last.Took, Ended: unixMilli(d.Last.Ended), Result: d.Last.Result,
+			Metadata: d.Last.Metadata, Account: d.Last.Account,
+		},
 	}
-	slices.SortFunc(jobs, func(a, b wire.Job) int { return strings.Compare(a.Name, b.Name) })
-	return jobs
-}
-
-// jobStatus returns the status of a monitored job. A run that has merely started late is not hung.
-func jobStatus(d *locktable.JobDetails, runningFor time.Duration, now time.Time) locktypes.JobStatus {
-	isOverdue := !d.Due.IsZero() && now.After(d.Due)
-	switch {
-	case isOverdue && runningFor > d.Slack:
-		return locktypes.JobHung
-	case d.Outcome == locktypes.Failed:
-		return locktypes.JobFailed
-	case d.Outcome == locktypes.Interrupted:
-		return locktypes.JobInterrupted
-	case isOverdue:
-		return locktypes.JobOverdue
-	case d.Running.Token != 0:
-		return locktypes.JobRunning
-	case d.Outcome == locktypes.Succeeded:
-		return locktypes.JobSucceeded
+	if h := &d.Running; h.Token != 0 {
+		age := max(clock-h.Since, s.history.Age(now, h.Since)) // as in list
+		job.Running = wire.JobRun{Token: h.Token, Duration: age, Metadata: h.Metadata, Account: h.Account}
 	}
-	return locktypes.JobUnknown
+	if job.Interval != 0 || job.Schedule != "" || s.hasJobPrefix(d.Name) {
+		health := JobHealthAt(d, job.Running.Duration, now)
+		job.Status, job.Due, job.Missed = health.Status, health.Due, health.Missed
+	}
+	return job
 }
 
 // hasJobPrefix reports whether the name of a lock starts with one of Options.JobPrefixes.

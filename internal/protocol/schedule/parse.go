@@ -7,6 +7,7 @@ import (
 	"time"
 	_ "time/tzdata" // for hosts and images without a zone database
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/netresearch/go-cron"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -25,16 +26,23 @@ var parser = cron.MustNewParser(cron.SecondOptional | cron.Minute | cron.Hour | 
 	cron.Descriptor | cron.Extended | cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays).
 	WithMaxSearchYears(9)
 
+// recent caches parsed schedules, because loading a time zone reads a file.
+var recent, _ = lru.New[string, *Schedule](4096) // the size is valid
+
 // Parse parses a duration of up to one hour, or a cron expression. The time zone follows the
 // expression, or precedes it as "CRON_TZ=ZONE". It is optional if the job runs in every hour.
 func Parse(text string) (*Schedule, error) {
 	if len(text) > locktypes.MaxScheduleLen {
 		return nil, fmt.Errorf("invalid schedule: it is longer than %d bytes", locktypes.MaxScheduleLen)
 	}
+	if s, ok := recent.Get(text); ok {
+		return s, nil
+	}
 	s, err := parse(strings.Fields(text))
 	if err != nil {
 		return nil, fmt.Errorf("invalid schedule %q: %w", text, err)
 	}
+	recent.Add(text, s)
 	return s, nil
 }
 

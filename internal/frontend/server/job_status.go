@@ -1,0 +1,100 @@
+package server
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/schedule"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// JobHealth is the part of a job's row that depends on the time. Its times are Unix times in
+// milliseconds, or 0.
+type JobHealth struct {
+	Status locktypes.JobStatus
+	Due    uint64 // time after which the job is overdue, or hung if it is running
+	Missed uint64 // end of the last period without a success
+}
+
+// JobHealthAt evaluates a monitored job at the time now, when its run in progress, if there is one,
+// has lasted for runningFor.
+func JobHealthAt(d *locktable.JobDetails, runningFor time.Duration, now time.Time) JobHealth {
+	var h JobHealth
+	isRunning, isMissed, isFailureCurrent := d.Running.Token != 0, false, true
+	if s, current, ok := currentPeriod(d.Schedule.Text, now); ok {
+		pending := firstPendingPeriod(s, &d.Schedule, current)
+		h.Due, h.Missed = startDue(s, d, pending), d.Schedule.Missed
+		if run := d.Schedule.Running; run.End != 0 {
+			h.Due = max(run.End, unixMilli(now.Add(locktypes.Slack(run.Length())-runningFor)))
+			if run.Start <= pending.Start {
+				pending.Start = run.End // The period is not missed while its run may still succeed.
+			}
+		}
+		if isMissed = pending.Start < current.Start; isMissed {
+			h.Missed = current.Start
+		}
+		isFailureCurrent = !isMissed || unixMilli(d.Last.Ended) >= current.Start
+	} else if h.Due = unixMilli(d.Due); isRunning && h.Due != 0 {
+		h.Due = max(h.Due, unixMilli(now.Add(cmp.Or(d.Interval, locktable.DefaultJobInterval)-runningFor)))
+	}
+	switch isLate := h.Due != 0 && unixMilli(now) > h.Due; {
+	case isLate && isRunning:
+		h.Status = locktypes.JobHung
+	case isFailureCurrent && d.Outcome == locktypes.Failed:
+		h.Status = locktypes.JobFailed
+	case isFailureCurrent && d.Outcome == locktypes.Interrupted:
+		h.Status = locktypes.JobInterrupted
+	case isMissed:
+		h.Status = locktypes.JobMissed
+	case isLate:
+		h.Status = locktypes.JobOverdue
+	case isRunning:
+		h.Status = locktypes.JobRunning
+	case d.Outcome == locktypes.Succeeded:
+		h.Status = locktypes.JobSucceeded
+	}
+	return h
+}
+
+// currentPeriod parses a job's schedule, and reports false if the job has none.
+func currentPeriod(text string, now time.Time) (s *schedule.Schedule, p locktypes.Period, ok bool) {
+	if text == "" {
+		return nil, p, false
+	}
+	s, err := schedule.Parse(text)
+	if err != nil {
+		return nil, p, false
+	}
+	p, ok = s.PeriodAt(now)
+	return s, p, ok
+}
+
+// firstPendingPeriod returns the period after the job's last success, or else its first period. It
+// ignores the successes that a fast clock has dated after the current period.
+func firstPendingPeriod(s *schedule.Schedule, job *locktable.JobSchedule, current locktypes.Period) locktypes.Period {
+	start := job.Since
+	for _, p := range slices.Backward(job.Successes) {
+		if p.Start < current.End {
+			start = max(start, periodAt(s, p.Start).End)
+			break
+		}
+	}
+	return periodAt(s, start)
+}
+
+func periodAt(s *schedule.Schedule, unixMilli uint64) locktypes.Period {
+	p, _ := s.PeriodAt(time.UnixMilli(int64(unixMilli)))
+	return p
+}
+
+// startDue returns the time by which a run should start in a period. A schedule without a time zone
+// does not tell when in its periods the job starts, so the last run shows that.
+func startDue(s *schedule.Schedule, d *locktable.JobDetails, p locktypes.Period) uint64 {
+	due := p.Start + uint64(locktypes.Slack(p.Length()).Milliseconds())
+	if started := unixMilli(d.Last.Ended.Add(-d.Last.Took)); !s.HasZone() && started != 0 {
+		due = min(due+started-periodAt(s, started).Start, p.End)
+	}
+	return due
+}
