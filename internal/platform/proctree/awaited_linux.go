@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -18,8 +19,14 @@ const minPollDuration = 2 * time.Second
 
 // Ancestors observes the ancestors of the calling process. The zero value is ready to use.
 type Ancestors struct {
-	lastSamples map[int]sample // keyed by PID
+	lastSamples     map[int]sample // keyed by PID
+	includesOrphans atomic.Bool
 }
+
+// IncludeOrphans makes Awaited also report a tree whose command has exited, and whose guardian is
+// waiting for the calling process. Call it once that process cannot become a successor (see
+// [DeclareSuccessor]), which would end the guardian's wait. It is safe for concurrent use.
+func (a *Ancestors) IncludeOrphans() { a.includesOrphans.Store(true) }
 
 // sample is the state of an ancestor during one call of Awaited.
 type sample struct {
@@ -66,7 +73,8 @@ func (a *Ancestors) Awaited(trees int) []bool {
 		}
 		switch {
 		case parent.name == guardianProcessName:
-			blocked = waitsForDescendants(parent) || (blocked && isCommand(parent, child))
+			isAwaitedOrphan := a.includesOrphans.Load() && slices.Contains(parent.files(), child.path(awaitedMark))
+			blocked = waitsForDescendants(parent) || (blocked && (isAwaitedOrphan || isCommand(parent, child)))
 			result[tree] = blocked
 			tree++
 		case !parentIsSupervisor: // a supervisor always waits for its guardian

@@ -60,6 +60,10 @@ const (
 	// Exited means that the command exited. Its descendants may run until the event channel is
 	// closed. If they are killed because the guardian has died, a second Exited event follows.
 	Exited EventKind = "ended"
+	// Awaiting means that the set of processes for which Tree.Drain waits has changed.
+	Awaiting EventKind = "awaiting"
+	// Terminated means that Tree.Drain has sent SIGTERM to some processes.
+	Terminated EventKind = "terminated"
 )
 
 // Event reports a change in the state of a command.
@@ -67,26 +71,33 @@ type Event struct {
 	Kind      EventKind
 	Code      int            // Exited: exit code, as a shell reports it
 	Signal    syscall.Signal // ParentSignaled and GroupSignaled: the signal
-	Remaining int            // Exited: number of descendants still running
-	PID       int            // Exited: one such descendant; KillDenied: the process
+	Remaining int            // Exited: number of descendants still running; Awaiting, Terminated: of processes
+	PID       int            // one of those processes; KillDenied: the process
 	Name      string         // name of the process that PID identifies
-	HasWork   bool           // Exited: not all of those descendants are daemons; see DrainAll
 	Subshell  bool           // Exited, for Attached: a subshell of the script is among those descendants
 }
 
-// DrainFlags select the processes to which Tree.Drain applies. None of them receives SIGTERM if a
-// termination signal has already reached it.
-type DrainFlags int
+// A DrainStep selects what Tree.Drain does with the descendants of an exited command. A daemon is a
+// descendant that has left the session or ignores SIGHUP, or that only serves such a process. No
+// step sends SIGTERM to a process that a termination signal has already reached.
+type DrainStep int
 
+// The steps, in the order in which they can follow each other.
 const (
-	// DrainMissed selects the processes that were running when a termination signal arrived, and
-	// have certainly missed it.
-	DrainMissed DrainFlags = 1 << iota
-	// DrainAll selects all processes except daemons. A daemon has left the session or ignores
-	// SIGHUP, and was not running when a termination signal arrived.
-	DrainAll
-	// DrainDaemons treats daemons like other processes.
-	DrainDaemons
+	// AwaitWork waits for all processes except daemons. Only Linux can identify a daemon, so on
+	// other systems it waits for no process.
+	AwaitWork DrainStep = iota + 1
+	// AwaitAll waits for all processes.
+	AwaitAll
+	// AwaitCleanup sends SIGTERM to the processes that have certainly missed a termination signal,
+	// and to the daemons once no other process remains.
+	AwaitCleanup
+	// Terminate sends SIGTERM to all processes.
+	Terminate
+	// KillIgnoring kills the remaining processes once none of them is handling a termination signal.
+	KillIgnoring
+	// KillRemaining kills the remaining processes.
+	KillRemaining
 )
 
 // signalExitBase is added to a signal's number to form the exit code of a command that the signal

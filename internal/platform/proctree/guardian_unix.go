@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -70,9 +69,9 @@ type guardian struct {
 	// report its own signals as events.
 	sentAt           map[syscall.Signal]time.Time
 	signalsToForward chan syscall.Signal // signals that are ready to be forwarded
+	pendingForwards  int                 // signals that have not arrived on signalsToForward
 
-	drain      DrainFlags       // zero until the supervisor calls Tree.Drain
-	deliveries map[int]delivery // of SIGTERM and SIGINT, by PID
+	drain drainState
 
 	deadline    time.Time   // when the tree is to be killed
 	exitEvent   *Event      // the command's exit, until it is reported
@@ -123,7 +122,7 @@ func runGuardian(params, args []string) int {
 		receivedAt:       map[syscall.Signal]time.Time{},
 		sentAt:           map[syscall.Signal]time.Time{},
 		signalsToForward: make(chan syscall.Signal, 100),
-		deliveries:       map[int]delivery{},
+		drain:            drainState{deliveries: map[int]delivery{}},
 		exitTimer:        time.NewTimer(0),
 		killTimer:        time.NewTimer(0),
 		killBackoff:      time.Millisecond,
@@ -169,7 +168,7 @@ func notifyForwarded(c chan<- os.Signal) {
 // run is the guardian's event loop. It returns when the whole tree has exited or the supervisor
 // detaches from it.
 func (g *guardian) run() {
-	for requests := g.requests; ; {
+	for requests, done := g.requests, false; !done; {
 		select {
 		case req, ok := <-requests:
 			switch {
@@ -179,10 +178,8 @@ func (g *guardian) run() {
 			case req.op == opDetach:
 				return
 			case req.op == opDrain:
-				g.drain |= DrainFlags(req.arg)
-				if g.continueDrain() {
-					return
-				}
+				g.drain.step, g.drain.interval = DrainStep(req.arg), 0
+				done = g.continueDrain()
 			default:
 				g.handleRequest(req)
 			}
@@ -192,13 +189,15 @@ func (g *guardian) run() {
 			for range len(g.signals) { // the command may have sent them before it exited
 				g.receiveSignal(<-g.signals)
 			}
-			if g.reap() || g.continueDrain() {
-				return
-			}
+			done = g.reap() || g.continueDrain()
 		case s := <-g.groupSignals:
 			g.reportSignal(s, true)
 		case s := <-g.signalsToForward:
+			g.pendingForwards--
 			g.forward(s)
+			done = g.continueDrain()
+		case <-g.drain.poll:
+			done = g.continueDrain()
 		case <-g.exitTimer.C:
 			g.reportExit(g.descendants())
 		case <-g.killTimer.C:
@@ -232,10 +231,11 @@ func readRequests(supervisor io.Reader, requests chan<- request) {
 func (g *guardian) handleRequest(req request) {
 	switch req.op {
 	case opSignal:
+		g.pendingForwards++
 		time.AfterFunc(forwardDelay, func() { g.signalsToForward <- syscall.Signal(req.arg) })
 	case opRelay:
 		delete(g.receivedAt, syscall.Signal(req.arg))
-		clear(g.deliveries)
+		clear(g.drain.deliveries)
 		g.forward(syscall.Signal(req.arg))
 	case opStop:
 		g.stopping = true
@@ -266,10 +266,10 @@ func (g *guardian) forward(s syscall.Signal) {
 		return
 	}
 	if g.commandRunning {
-		g.recordTermination(s, commandGroup)
+		g.recordTermination(s, commandGroup, false)
 		g.signalGroup(s)
 	} else {
-		g.recordTermination(s, wholeTree)
+		g.recordTermination(s, wholeTree, false)
 		g.signalAll(s) // signal all descendants, which may be in other process groups
 	}
 }
@@ -344,10 +344,10 @@ func (g *guardian) reportSignal(s syscall.Signal, toGroup bool) {
 	}
 	g.receivedAt[s] = time.Now()
 	if toGroup {
-		g.recordTermination(s, commandGroup)
+		g.recordTermination(s, commandGroup, true)
 		g.sendEvent(Event{Kind: GroupSignaled, Signal: s})
 	} else {
-		g.recordTermination(s, wholeTree) // unless the supervisor requests a relay
+		g.recordTermination(s, wholeTree, true) // unless the supervisor requests a relay
 		g.sendEvent(Event{Kind: ParentSignaled, Signal: s})
 	}
 }
@@ -392,13 +392,9 @@ func (g *guardian) reportExit(remaining []process) {
 	if g.exitEvent == nil {
 		return
 	}
-	if len(remaining) > 0 {
-		g.exitEvent.Remaining = len(remaining)
-		g.exitEvent.PID = remaining[0].pid
-		g.exitEvent.Name = remaining[0].name
-	}
-	g.exitEvent.HasWork = slices.ContainsFunc(remaining, g.isWork)
-	g.sendEvent(*g.exitEvent)
+	e := newListEvent(Exited, remaining)
+	e.Code = g.exitEvent.Code
+	g.sendEvent(e)
 	g.exitEvent = nil
 }
 
@@ -414,6 +410,6 @@ func (g *guardian) sendEvent(e Event) {
 // killed.
 func (g *guardian) writeEvents() {
 	for e := range g.events {
-		fmt.Fprintf(g.supervisor, eventFormat, e.Kind, e.Code, e.Signal, e.Remaining, e.PID, e.Name, e.HasWork)
+		fmt.Fprintf(g.supervisor, eventFormat, e.Kind, e.Code, e.Signal, e.Remaining, e.PID, e.Name)
 	}
 }

@@ -29,7 +29,10 @@ func (g *guardian) startCommand(path string, args []string, terminal int) syscal
 	err := g.forkExec(path, args, attr)
 	if errors.Is(err, syscall.ENOEXEC) && isText(path) {
 		const shell = "/bin/sh"
-		err = g.forkExec(shell, append([]string{shell, path}, args[1:]...), attr)
+		shellErr := g.forkExec(shell, append([]string{shell, path}, args[1:]...), attr)
+		if !errors.Is(shellErr, syscall.ENOENT) { // otherwise the command would seem to be missing
+			err = shellErr
+		}
 	}
 	errno, ok := errors.AsType[syscall.Errno](err)
 	if err != nil && !ok {

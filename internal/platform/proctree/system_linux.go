@@ -120,12 +120,6 @@ func (p process) ignores(s syscall.Signal) bool { return p.ignoredSignals&(1<<(s
 // isOrphan reports whether this process has adopted p.
 func (p process) isOrphan() bool { return p.parent == os.Getpid() }
 
-// isDaemon reports whether p has left the session of this process, or was started with nohup(1).
-func (p process) isDaemon() bool {
-	self, _ := readProcess(os.Getpid())
-	return p.session != self.session || (p.ignores(syscall.SIGHUP) && !self.ignores(syscall.SIGHUP))
-}
-
 // environment returns the memory that held the process's environment at its last exec. Package
 // procfs would return only the first MiB, and so could miss the variable of a member.
 func (p process) environment() (entries string, readable bool) {

@@ -35,8 +35,13 @@ func (p process) ignores(s syscall.Signal) bool { return s == syscall.SIGINT }
 
 func (p process) isOrphan() bool { return p.isGroup }
 
-// isDaemon returns false, because a daemon leaves the process group.
-func (p process) isDaemon() bool { return false }
+// identifiesDaemons is false, because a process that was started with nohup(1) stays in the
+// process group, where it cannot be distinguished from a worker.
+const identifiesDaemons = false
+
+func assignRoles([]process) map[int]role { return nil }
+
+func (g *guardian) markAwaited([]process) {}
 
 func (p process) signal(s syscall.Signal) error {
 	if !p.isGroup {

@@ -327,7 +327,7 @@ func TestRemainingProcesses(t *testing.T) {
 		tree, lines := startScript(t, `sh -c 'read line <"$0"; echo "$line" >&3' "`+gate+`" & echo ready >&3`)
 		receive(t, lines)
 		e := receive(t, tree.Events)
-		want := proctree.Event{Kind: proctree.Exited, Remaining: 1, PID: e.PID, Name: "sh", HasWork: true}
+		want := proctree.Event{Kind: proctree.Exited, Remaining: 1, PID: e.PID, Name: "sh"}
 		if !listsProcesses {
 			want.PID, want.Name = tree.PID, "process group"
 		}

@@ -30,8 +30,8 @@ type Tree struct {
 
 // The supervisor and the guardian exchange one line per message.
 const (
-	startedFormat = "started %d %d\n"        // the command's PID and an errno
-	eventFormat   = "%s %d %d %d %d %q %t\n" // the fields of an Event
+	startedFormat = "started %d %d\n"     // the command's PID and an errno
+	eventFormat   = "%s %d %d %d %d %q\n" // the fields of an Event
 	// requestFormat is the format of an operation and its argument. The argument is a signal number
 	// or a systemClock time in milliseconds.
 	requestFormat = "%s %d\n"
@@ -143,8 +143,7 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	var exited, finished bool
 	for {
 		var e Event
-		if _, err := fmt.Fscanf(r, eventFormat, &e.Kind, &e.Code, &e.Signal, &e.Remaining,
-			&e.PID, &e.Name, &e.HasWork); err != nil {
+		if _, err := fmt.Fscanf(r, eventFormat, &e.Kind, &e.Code, &e.Signal, &e.Remaining, &e.PID, &e.Name); err != nil {
 			break
 		}
 		finished = e.Kind == guardianFinished
@@ -189,10 +188,9 @@ func (t *Tree) Stop() {
 	t.keepGuardianRunning()
 }
 
-// Drain makes the descendants of an exited command exit too. It sends SIGTERM to each selected
-// orphan, now and as further processes become orphans, and detaches once only daemons remain. The
-// flags add to those of earlier calls.
-func (t *Tree) Drain(flags DrainFlags) { t.sendRequest(opDrain, int(flags)) }
+// Drain applies a step to the descendants of an exited command, now and as further processes become
+// orphans. It detaches once no process remains for which the step waits.
+func (t *Tree) Drain(step DrainStep) { t.sendRequest(opDrain, int(step)) }
 
 // Kill kills every process in the tree.
 func (t *Tree) Kill() {

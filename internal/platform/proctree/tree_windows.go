@@ -103,10 +103,7 @@ func (t *Tree) run(j job, exitCode <-chan int, events chan<- Event) {
 		remaining, pid := j.processes()
 		if !reported && (remaining == 0 || time.Since(exitedAt) >= exitReportDelay) {
 			reported = true
-			events <- Event{
-				Kind: Exited, Code: code, Remaining: remaining, PID: pid, Name: processName(pid),
-				HasWork: remaining > 0,
-			}
+			events <- Event{Kind: Exited, Code: code, Remaining: remaining, PID: pid, Name: processName(pid)}
 		}
 		if remaining == 0 {
 			return
@@ -127,10 +124,13 @@ func (t *Tree) Signal(syscall.Signal) {}
 // Relay does nothing, because there are no ParentSignaled events on this system.
 func (t *Tree) Relay(syscall.Signal) {}
 
-// Drain kills the tree if flags has DrainAll, because this system has no graceful termination
-// signal.
-func (t *Tree) Drain(flags DrainFlags) {
-	if flags&DrainAll != 0 {
+// Drain applies a step to the descendants of an exited command. It kills them in place of SIGTERM,
+// because this system has no graceful termination signal.
+func (t *Tree) Drain(step DrainStep) {
+	switch {
+	case step == AwaitWork:
+		t.Detach()
+	case step >= Terminate:
 		t.Kill()
 	}
 }

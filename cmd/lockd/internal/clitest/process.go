@@ -38,7 +38,7 @@ func Wrap(t *testing.T, cmd *exec.Cmd) *Process {
 func NewProcess(t *testing.T, endpoint string, args ...string) *Process {
 	t.Helper()
 	p := Wrap(t, exec.CommandContext(context.WithoutCancel(t.Context()), os.Args[0], args...))
-	p.Env = append(os.Environ(), EnvRunMain+"=1", "LOCKD_ENDPOINTS="+endpoint)
+	p.Env = append(os.Environ(), EnvRunMain+"=1", "LOCKD_ENDPOINTS="+endpoint, "SHELL=/bin/sh")
 	p.Stdout, p.Stderr = &p.OutBuf, &p.ErrBuf
 	return p
 }

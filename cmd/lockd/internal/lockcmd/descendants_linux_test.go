@@ -37,7 +37,7 @@ func TestLockOutlastsWorkerOfTerminatedScript(t *testing.T) {
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	const worker = `sh -c "$WORKER"; :`
-	const term, interrupt, hangup, alarm = syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGALRM
+	const term, interrupt = syscall.SIGTERM, syscall.SIGINT
 	for name, test := range map[string]struct {
 		command, script string
 		signal          syscall.Signal
@@ -54,10 +54,6 @@ func TestLockOutlastsWorkerOfTerminatedScript(t *testing.T) {
 		"session":        {"elect", "setsid " + worker, term, "lockd", "TERM", 143},
 		"two sessions":   {"elect", `setsid sh -c 'setsid ` + worker + `'; :`, term, "lockd", "TERM", 143},
 		"control group":  {"elect", "setsid " + worker, term, "lockd guardian worker script", "TERM", 143},
-		"hangup trap":    {"lock", `trap "exit 1" HUP; sh -c "$WORKER" & wait`, hangup, "lockd", "TERM", 1},
-		"timeout":        {"lock", `trap "exit 124" ALRM; sh -c "$WORKER" & wait`, alarm, "script", "TERM", 124},
-		"reload":         {"elect", worker, hangup, "lockd", "TERM", 129},
-		"script crashes": {"elect", worker, syscall.SIGKILL, "script", "TERM", 137},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -79,7 +75,7 @@ func TestLockOutlastsWorkerOfTerminatedScript(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			p.WaitForLog("holding the lock until these processes exit|without the lock")
+			p.WaitForLog("holding the lock until these processes exit")
 			if _, holders := clitest.LockCounts(t, c, name); holders != 1 {
 				t.Fatalf("the lock was released under the worker: %s", p.ErrBuf.String())
 			}
@@ -91,6 +87,25 @@ func TestLockOutlastsWorkerOfTerminatedScript(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestWorkerOfCrashedScriptCanShutDown checks that the worker receives SIGTERM, and that the lock
+// stays held while it finishes.
+func TestWorkerOfCrashedScriptCanShutDown(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	p, lines, gate := startWrapper(t, endpoint, "elect", "a", "--ttl", "10m", "--stop-time", "5m",
+		"-c", `setsid sh -c "$WORKER" & read go <"$GO"; kill -KILL $$`)
+	pipetest.ReadLine(t, lines)
+	clitest.OpenGate(t, gate)
+	clitest.ExpectLine(t, lines, "TERM")
+	if _, holders := clitest.LockCounts(t, c, "a"); holders != 1 {
+		t.Errorf("the lock was released under the worker: %s", p.ErrBuf.String())
+	}
+	clitest.OpenGate(t, gate)
+	clitest.ExpectLine(t, lines, "finished")
+	expectExit(t, p, 137, "stopping the processes that the command left behind: sh (")
 }
 
 // TestLockLetsCleanupFinish checks that processes that may be cleaning up get --stop-time before
@@ -111,31 +126,6 @@ func TestLockLetsCleanupFinish(t *testing.T) {
 		clitest.OpenGate(t, gate)
 		clitest.ExpectLine(t, lines, "finished")
 		p.ExitCode()
-	}
-}
-
-// TestLockLeavesDaemonsOfExitTrap checks that a script can restart a service while it cleans up.
-func TestLockLeavesDaemonsOfExitTrap(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	endpoint := clitest.StartServer(t)
-	for _, detach := range []string{"nohup", "setsid"} {
-		p, lines, gate := startWrapper(t, endpoint, "lock", "a", "-c",
-			`restart() { `+detach+` sh -c 'echo restarted >&3; read go <"$0"; echo alive >&3' "$GO.2" >/dev/null 2>&1 &
-			}; mkfifo "$GO.2"; trap 'restart; exit 1' TERM; sh -c "$WORKER" & wait`)
-		pipetest.ReadLine(t, lines)
-		p.Signal(syscall.SIGTERM)
-		got := pipetest.ReadLine(t, lines) + " " + pipetest.ReadLine(t, lines)
-		if got != "TERM restarted" && got != "restarted TERM" {
-			t.Fatalf("%s: got lines %q, want TERM and restarted", detach, got)
-		}
-		clitest.OpenGate(t, gate)
-		clitest.ExpectLine(t, lines, "finished")
-		if code := p.ExitCode(); code != 1 {
-			t.Errorf("%s: got exit code %d (want 1), stderr: %s", detach, code, p.ErrBuf.String())
-		}
-		clitest.OpenGate(t, gate+".2")
-		clitest.ExpectLine(t, lines, "alive")
 	}
 }
 
@@ -161,25 +151,6 @@ func TestInnerLockOutlastsWorkerOfTerminatedScript(t *testing.T) {
 	p.ExitCode()
 }
 
-// TestLockLeavesDaemonsOfCrashedScript checks that a hangup, as of an SSH connection, does not end
-// the services that a script has started.
-func TestLockLeavesDaemonsOfCrashedScript(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	endpoint := clitest.StartServer(t)
-	for _, detach := range []string{"nohup", "setsid"} {
-		p, lines, gate := startWrapper(t, endpoint, "lock", "a", "-c",
-			detach+` sh -c 'echo ready >&3; read go <"$GO"; echo finished >&3' >/dev/null 2>&1 & wait`)
-		clitest.ExpectLine(t, lines, "ready")
-		p.Signal(syscall.SIGHUP)
-		if code := p.ExitCode(); code != 129 || !strings.Contains(p.ErrBuf.String(), "without the lock") {
-			t.Fatalf("%s: got exit code %d (want 129), stderr: %s", detach, code, p.ErrBuf.String())
-		}
-		clitest.OpenGate(t, gate)
-		clitest.ExpectLine(t, lines, "finished")
-	}
-}
-
 // TestCtrlCStopsBackgroundJobs checks that a background job, which ignores SIGINT, does not make
 // lockd wait after Ctrl-C. A Ctrl-C that only discards a line of input stops nothing.
 func TestCtrlCStopsBackgroundJobs(t *testing.T) {
@@ -197,5 +168,5 @@ func TestCtrlCStopsBackgroundJobs(t *testing.T) {
 	}
 	clitest.WaitForLine(t, screen, "editing")
 	fmt.Fprint(master, "\x03")
-	clitest.WaitForLine(t, screen, "still running without the lock")
+	clitest.WaitForLine(t, screen, "to leave a service running")
 }

@@ -16,8 +16,8 @@ import (
 )
 
 const electHelp = `Campaigns in the election NAME, and runs the command while this candidate is the
-leader. When the command exits, lockd resigns and exits with the command's exit
-code.
+leader. When the command exits, lockd handles its descendants as "lockd lock"
+does, resigns, and exits with the command's exit code.
 
 If leadership is lost, lockd stops the command in the same way as "lockd lock"
 does. It then campaigns again, unless --once is set or lockd has received
@@ -29,8 +29,8 @@ LOCKD_TOKEN contains the leader's fencing token; send it with every write.
 
 Use --service under systemd or Kubernetes. lockd then waits at startup until the
 cluster is available, and a standby ignores SIGHUP. When the command exits,
-lockd stops its remaining processes before it resigns, unless --until-last is
-set.
+even with 0, lockd stops all its remaining processes before it resigns, unless
+--until-last is set.
 
 Without a command, lockd prints the token each time it is elected, and runs
 until it receives SIGINT or SIGTERM. It then has no process to stop after a

@@ -77,13 +77,13 @@ func commandFlags() []cli.Flag {
 		},
 		&cli.BoolFlag{
 			Name: "until-last",
-			Usage: "Hold the lock until the last process that the command started has exited, like flock(1). " +
-				"By default, the lock is released when the command itself exits",
+			Usage: "Hold the lock until the last process that the command started has exited, " +
+				"even a daemon, and even if the command has failed",
 		},
 		&cli.DurationFlag{
 			Name: "stop-time",
-			Usage: "If the lock is lost, give the command at most `DURATION` to exit after SIGTERM, " +
-				"then send SIGKILL. The command starts only once the lock is valid for that long",
+			Usage: "If the lock is lost or the command fails, give its processes at most `DURATION` to exit after " +
+				"SIGTERM, then send SIGKILL. The command starts only once the lock is valid for that long",
 			DefaultText: "the shortest of 5s, a third of --ttl and a third of --grace",
 		},
 	}

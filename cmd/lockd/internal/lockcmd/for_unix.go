@@ -142,6 +142,7 @@ func (c *runner) holdForProcess(
 		StopTime:           req.stopTime,
 		WaitForDescendants: true,
 		Logf:               c.Infof,
+		Waitf:              c.Alertf,
 	}
 	s.AwaitConfirmation()
 	select {

@@ -221,11 +221,3 @@ func TestMinHoldThatCoversIntervalWarns(t *testing.T) {
 	expectExit(t, startShell(t, endpoint, "lock a -n --at-least 1h --expect-every 1h", "true"), 0, "the next run")
 	expectExit(t, startShell(t, endpoint, "lock b -n --at-least 59m --expect-every 1h", "true"), 0, "")
 }
-
-func TestRetryWaitsForDescendantsOfFailedRun(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	endpoint, _ := clitest.StartServerAndClient(t)
-	p := startShell(t, endpoint, standbyArgs+"--stop-time 100ms", "sleep 30 >/dev/null 2>&1 & exit 3")
-	expectExit(t, p, 3, "holding the lock until these processes exit")
-}

@@ -20,11 +20,14 @@ import (
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-const lockHelp = `Acquires the lock, runs the command, and releases the lock when the command
-exits. If the lock is lost or about to expire, lockd sends SIGTERM and then
-SIGKILL to the command and its descendants, before another client can acquire
-the lock. lockd also forwards the signals that it receives, and a second SIGINT
-(Ctrl-C) kills the command.
+const lockHelp = `Acquires the lock, runs the command, and releases the lock when the command and
+its descendants have exited. After a success, lockd waits for the descendants,
+except for daemons (setsid, nohup). After any other end, it stops them all.
+
+If the lock is lost or about to expire, lockd sends SIGTERM and then SIGKILL to
+the command and its descendants, before another client can acquire the lock.
+lockd also forwards the signals that it receives, and a second SIGINT (Ctrl-C)
+kills the command.
 
 The command receives these environment variables:
   LOCKD_TOKEN             The fencing token. Send it with every write
@@ -37,8 +40,8 @@ The command receives these environment variables:
   LOCKD_PREVIOUS          Why the previous hold ended: "released",
                           "closed", "handed on", "broken", "expired",
                           "forgotten" (in a restore) or "unknown"
-  LOCKD_PREVIOUS_OUTCOME  "succeeded" (exit code 0), "interrupted" (by
-                          lockd or a signal), "failed" or "unknown"
+  LOCKD_PREVIOUS_OUTCOME  "interrupted" (by lockd or a signal, even with exit
+                          code 0), "succeeded", "failed" or "unknown"
   LOCKD_PREVIOUS_TOKEN, LOCKD_PREVIOUS_EXIT_CODE
                           The token and exit code of the previous hold
   TRACEPARENT, TRACESTATE The trace context; see docs/tracing.md
@@ -68,8 +71,9 @@ the lock, so prefer to run the script as the command.
 
 Other clients see the command's base name, but never its arguments.
 
-docs/cron.md has recipes, the processes that lockd cannot stop, and the limits
-of --for. docs/install.md has the differences on macOS, FreeBSD and Windows.
+docs/cron.md has recipes for scheduled jobs. docs/supervision.md has the
+processes that lockd cannot stop, and the limits of --for. docs/install.md has
+the differences on macOS, FreeBSD and Windows.
 
 Examples:
 lockd lock jobs/nightly -- ./nightly.sh --full
@@ -428,8 +432,8 @@ func (c *runner) superviseCommand(
 		StopTime:           req.stopTime,
 		WaitForDescendants: c.Flags.Bool("until-last"),
 		StopDescendants:    req.isService,
-		RetryFollows:       req.retryFailed,
 		Logf:               c.Infof,
+		Waitf:              c.Alertf,
 	}
 	if req.isElection {
 		// On SIGTERM or SIGINT, nominate the next waiting candidate as the successor. Ignore the
@@ -447,7 +451,7 @@ func (c *runner) superviseCommand(
 		endSpan(code, err)
 		return err
 	}
-	c.report(l, commandResult(result, s.WaitForDescendants), result.LossErr)
+	c.report(l, commandResult(result), result.LossErr)
 	endSpan(result.Code, cmp.Or[error](result.LossErr, &exit.Error{Code: result.Code}))
 	switch {
 	case result.LossErr == nil:

@@ -93,12 +93,13 @@ func (c *runner) requestLock(
 	ancestors := new(proctree.Ancestors)
 	for blockedLocks := blockedTokens(ancestors, outerTokens); ; {
 		attemptCtx, cancel := context.WithCancelCause(ctx)
-		stopStandby := func() {}
+		stopStandby, withdraw := func() {}, func() {}
 		options := append(slices.Clone(req.options), client.InSession(s), client.OnQueued(func(q client.QueueInfo) {
 			if c.mustWaitForTokens(blockedLocks, q.Holders) {
 				cancel(errNested)
 				return
 			}
+			withdraw = c.declareRole(ancestors, q.Holders)
 			c.warnIfNested(req, q.Holders)
 			c.warnAboutRepeat(req)
 			c.handleQueued(q)
@@ -124,6 +125,7 @@ func (c *runner) requestLock(
 		err := send(attemptCtx, options)
 		c.endWaitReport()
 		stopStandby()
+		withdraw()
 		cancel(nil)
 		monitor.Wait()
 		switch cause := context.Cause(attemptCtx); {
@@ -138,6 +140,20 @@ func (c *runner) requestLock(
 		}
 		blockedLocks = newBlockedLocks
 	}
+}
+
+// declareRole keeps an enclosing lockd from waiting for a background request that is queued behind
+// its own hold, until withdraw is called. For a request behind other holds, that wait continues,
+// and can be part of a deadlock.
+func (c *runner) declareRole(ancestors *proctree.Ancestors, holders []client.Holder) (withdraw func()) {
+	outerTokens := enclosingTokens()
+	for i := range outerTokens {
+		if c.mustWaitForTokens(outerTokens[:i+1], holders) {
+			return proctree.DeclareSuccessor(i + 1)
+		}
+	}
+	ancestors.IncludeOrphans()
+	return func() {}
 }
 
 // warnIfNested prints a warning if a request is queued behind a hold that this process runs under.

@@ -115,7 +115,7 @@ print("inner code", result.returncode)`
 }
 
 // TestBackgroundRequestIsNotDeadlock runs two jobs, which hold the locks "a" and "b". The holder of
-// "a" requests "b" in the background, and then the holder of "b" requests "a". This is not a
+// "a" requests "b" in a daemon, and then the holder of "b" requests "a". This is not a
 // deadlock, because the holder of "a" does not wait for its request.
 func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
 	tier.System(t)
@@ -131,7 +131,7 @@ func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
 	ready := b.WithPipe()
 	b.Start()
 	clitest.ExpectLine(t, ready, "ready")
-	a := newNestedScript(t, endpoint, `"$0" lock b -- echo done >&3 & read go <"`+gateA+`"`, "a")
+	a := newNestedScript(t, endpoint, `setsid "$0" lock b -- echo done >&3 & read go <"`+gateA+`"`, "a")
 	lines := a.WithPipe()
 	a.Start()
 	for _, step := range [][2]string{{"b", gateB}, {"a", gateA}} {

@@ -92,7 +92,7 @@ func readInterpreter(path string) string {
 // notStartedResult returns the result of a command that could not start. The message omits the
 // command's path, which other clients must not see.
 func notStartedResult(code int) client.Result {
-	result := commandResult(supervise.Result{Code: code}, false)
+	result := commandResult(supervise.Result{Code: code})
 	result.Message = "command not executable"
 	if code == exit.NotFound {
 		result.Message = "command not found"

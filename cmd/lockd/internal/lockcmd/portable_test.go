@@ -95,30 +95,17 @@ func TestUntilLastWaitsForSurvivor(t *testing.T) {
 	clitest.MustLock(t, c, "a")
 }
 
-func TestSurvivorOutlivesLockByDefault(t *testing.T) {
+func TestSurvivorOfFailedCommandIsStopped(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	endpoint, c := clitest.StartServerAndClient(t)
-	p := clitest.NewProcess(t, endpoint, "lock", "a")
-	w := startWorker(t, p, "abandon")
-	code := p.ExitCode()
-	if stderr := p.ErrBuf.String(); code != abandonCode || !strings.Contains(stderr, "still running without the lock") {
-		t.Errorf("got exit code %d (want %d and a warning), stderr: %s", code, abandonCode, stderr)
-	}
-	clitest.MustLock(t, c, "a")
-	if !w.isRunning(t) {
-		t.Error("the worker exited together with lockd")
-	}
-}
-
-func TestServiceStopsSurvivor(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	silent := clitest.NewProxy(t).Addr().String() // the worker waits for input from this address
-	_, stderr, code := clitest.Run(t, clitest.StartServer(t), "elect", "a", "--service", "--stop-time", "50ms",
-		"--", helperScript(t), "abandon", silent)
-	if code != abandonCode || !strings.Contains(stderr, "holding the lock until these processes exit") {
-		t.Errorf("got exit code %d (want %d after the worker's exit), stderr: %s", code, abandonCode, stderr)
+	endpoint := clitest.StartServer(t)
+	for _, command := range []string{"lock a", "elect a --service"} {
+		silent := clitest.NewProxy(t).Addr().String() // the worker waits for input from this address
+		args := append(strings.Fields(command), "--stop-time", "50ms", "--", helperScript(t), "abandon", silent)
+		// Run returns only when the worker has exited too, because it has the output open.
+		if _, stderr, code := clitest.Run(t, endpoint, args...); code != abandonCode {
+			t.Errorf("%s: got exit code %d (want %d), stderr: %s", command, code, abandonCode, stderr)
+		}
 	}
 }
 

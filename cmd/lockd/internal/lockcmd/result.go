@@ -13,18 +13,17 @@ import (
 // or SIGTERM.
 var stoppedCodes = []int{129, 130, 131, 137, 143}
 
-// commandResult returns the result of a supervised command. After a signal that lockd has only
-// forwarded, the exit code 0 still means success, as it does for the caller of lockd. The exception
-// is work that includes the descendants, whose exit codes are unknown.
-func commandResult(r supervise.Result, includesDescendants bool) client.Result {
+// commandResult returns the result of a supervised command.
+func commandResult(r supervise.Result) client.Result {
 	result := client.Result{Outcome: client.OutcomeFailed, HasExitCode: true, ExitCode: uint32(r.Code)}
 	switch {
-	case r.LossErr != nil, r.Signaled && includesDescendants:
-		result.Outcome = client.OutcomeInterrupted
-	case r.Code == 0:
+	case r.Succeeded():
 		result.Outcome = client.OutcomeSucceeded
-	case r.Signaled || slices.Contains(stoppedCodes, r.Code):
+	case r.LossErr != nil, r.Signaled, slices.Contains(stoppedCodes, r.Code):
 		result.Outcome = client.OutcomeInterrupted
+	}
+	if r.Code == 0 && r.Signaled && r.LossErr == nil { // the exit code would contradict the outcome
+		result.Message = "stopped by a signal"
 	}
 	return result
 }

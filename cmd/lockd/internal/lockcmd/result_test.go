@@ -38,7 +38,7 @@ func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
 		{name: "failure", script: "exit 3", want: "unknown failed 3 cleanup"},
 		{name: "killed command", script: "kill -KILL $$", want: "unknown interrupted 137 cleanup"},
 		{name: "signal", script: clitest.LoopForever, act: terminate, want: "unknown interrupted 143 cleanup"},
-		{name: "handled signal", script: exitsCleanly, act: terminate, want: "unknown succeeded 0"},
+		{name: "handled signal", script: exitsCleanly, act: terminate, want: "unknown interrupted 0 cleanup"},
 		{
 			name: "stopped descendant", flags: "--until-last", script: "(" + clitest.LoopForever + ") &",
 			act: func(s scene) {

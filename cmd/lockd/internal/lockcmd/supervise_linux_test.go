@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
-	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/internal/test/tier"
 )
@@ -118,43 +117,6 @@ func TestLockSecondCtrlC(t *testing.T) {
 	for range 3 {
 		fmt.Fprint(master, "\x03")
 		clitest.WaitForLine(t, screen, "again")
-	}
-}
-
-// TestLockReportsRemainingProcesses checks that lockd lists the processes that outlive the command,
-// and that --until-last holds the lock until they exit.
-func TestLockReportsRemainingProcesses(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	endpoint := clitest.StartServer(t)
-	for _, test := range []struct {
-		flag, wantText string
-		wantTryCode    int
-	}{
-		{"--shared=false", "still running without the lock: sh (", 0},
-		{"--until-last", "holding the lock until these processes exit: sh (", exit.NotAcquired},
-	} {
-		gate := pipetest.Mkfifo(t)
-		p := clitest.NewProcess(t, endpoint, "lock", "a", test.flag, "--", "sh", "-c",
-			clitest.OpenPipe+`sh -c 'read go <"$GO"' >/dev/null 2>&1 & exit 3`)
-		p.Env = append(p.Env, "GO="+gate)
-		lines := p.WithPipe()
-		p.Start()
-		clitest.WaitFor(t, "lockd to list the remaining processes",
-			func() bool { return strings.Contains(p.ErrBuf.String(), test.wantText) })
-		if test.wantTryCode == 0 {
-			<-p.Exited
-		}
-		if _, stderr, code := clitest.Run(t, endpoint, "lock", "a", "--try", "--", "true"); code != test.wantTryCode {
-			t.Errorf("%s: --try: got exit code %d (want %d), stderr: %s", test.flag, code, test.wantTryCode, stderr)
-		}
-		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
-			t.Fatal(err)
-		}
-		pipetest.WaitClosed(t, lines)
-		if code := p.ExitCode(); code != 3 {
-			t.Errorf("%s: got exit code %d (want 3), stderr: %s", test.flag, code, p.ErrBuf.String())
-		}
 	}
 }
 

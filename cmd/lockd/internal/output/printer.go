@@ -20,14 +20,19 @@ type Printer struct {
 // Infof prints a message to standard error unless Quiet is set.
 func (p *Printer) Infof(format string, args ...any) {
 	if !p.Quiet {
-		fmt.Fprintln(p.Stderr, "lockd: "+Sanitize(fmt.Sprintf(format, args...)))
+		p.Alertf(format, args...)
 	}
+}
+
+// Alertf prints a message to standard error, even if Quiet is set.
+func (p *Printer) Alertf(format string, args ...any) {
+	fmt.Fprintln(p.Stderr, "lockd: "+Sanitize(fmt.Sprintf(format, args...)))
 }
 
 // Verbosef prints a message to standard error if Verbose is set.
 func (p *Printer) Verbosef(format string, args ...any) {
 	if p.Verbose {
-		fmt.Fprintln(p.Stderr, "lockd: "+Sanitize(fmt.Sprintf(format, args...)))
+		p.Alertf(format, args...)
 	}
 }
 

@@ -84,7 +84,7 @@ func (s *Supervisor) startCheck() (failure <-chan error, stop func()) {
 // handleFailedCheck stops the command, unless it is already shutting down. Many programs fail their
 // check during a graceful shutdown, which must keep the time that it was given.
 func (s *Supervisor) handleFailedCheck(cause error) {
-	hasExited := s.result != nil && !s.WaitForDescendants
+	hasExited := s.result != nil && (s.finished() || s.mustStopDescendants())
 	if s.shuttingDown || s.stopCause != nil || hasExited {
 		s.logf("ignoring the health check during the shutdown")
 		return

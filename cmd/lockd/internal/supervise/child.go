@@ -16,8 +16,8 @@ import (
 type child struct {
 	processSet
 	events <-chan proctree.Event
-	relay  func(syscall.Signal)      // see proctree.Tree.Relay; nil for an attached process
-	drain  func(proctree.DrainFlags) // see proctree.Tree.Drain; nil for an attached process
+	relay  func(syscall.Signal)     // see proctree.Tree.Relay; nil for an attached process
+	drain  func(proctree.DrainStep) // see proctree.Tree.Drain; nil for an attached process
 	pid    int
 	ttyFD  int // file descriptor of the terminal, or -1
 
@@ -63,6 +63,16 @@ func StartError(name string, err error) *exit.Error {
 		err = cause.Err
 	}
 	return &exit.Error{Code: exit.NotExecutable, Err: errors.New(name + ": cannot execute: " + err.Error())}
+}
+
+// execError is like StartError for a failed exec, which also reports a missing interpreter as a
+// missing file.
+func execError(name, path string, err error) *exit.Error {
+	startErr := StartError(name, err)
+	if _, statErr := os.Stat(path); statErr == nil && errors.Is(err, os.ErrNotExist) {
+		startErr.Hint = "the file exists, so check its interpreter: the first line of a script, or the loader of a binary"
+	}
+	return startErr
 }
 
 // signalNumber converts s to a syscall.Signal.

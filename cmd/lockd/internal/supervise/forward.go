@@ -9,7 +9,7 @@ import (
 
 // scheduleForward queues a signal that this process received, to be forwarded to the command.
 func (s *Supervisor) scheduleForward(sig os.Signal) {
-	s.recordTermination(sig)
+	s.recordSignal(sig)
 	s.receivedAt[sig] = time.Now()
 	s.signalsToForward = append(s.signalsToForward, sig)
 	if len(s.signalsToForward) == 1 {
@@ -20,7 +20,7 @@ func (s *Supervisor) scheduleForward(sig os.Signal) {
 // scheduleRelay queues a signal that the guardian received. The guardian (see package proctree) is
 // the command's parent, so "kill $PPID" reaches the guardian and not this process.
 func (s *Supervisor) scheduleRelay(sig os.Signal) {
-	s.recordTermination(sig)
+	s.recordSignal(sig)
 	if time.Since(s.receivedAt[sig]) < sameEventWindow {
 		return
 	}
@@ -30,7 +30,9 @@ func (s *Supervisor) scheduleRelay(sig os.Signal) {
 	}
 }
 
-func (s *Supervisor) recordTermination(sig os.Signal) {
+// recordSignal notes whether a signal asks the command to stop.
+func (s *Supervisor) recordSignal(sig os.Signal) {
+	s.interrupted = s.interrupted || s.Signals.interrupts(sig)
 	if isTermination(sig) {
 		s.terminating, s.shuttingDown = true, true
 	}
@@ -73,6 +75,17 @@ func (s *Supervisor) deliver(signals []os.Signal, send func(syscall.Signal)) {
 	}
 }
 
+// handleGroupSignal handles a signal that the command's process group received on a terminal.
+// SIGTERM does not come from the terminal, but from a script that ends its own background jobs.
+func (s *Supervisor) handleGroupSignal(sig syscall.Signal) {
+	switch {
+	case sig == syscall.SIGINT:
+		s.handleCtrlC()
+	case !isTermination(sig):
+		s.recordSignal(sig)
+	}
+}
+
 // handleCtrlC handles a Ctrl-C that the terminal sent to the command. A second Ctrl-C kills the
 // command, unless the command does its own line editing, as an interactive shell does.
 func (s *Supervisor) handleCtrlC() {
@@ -80,7 +93,7 @@ func (s *Supervisor) handleCtrlC() {
 	if !s.child.isCanonicalMode() {
 		return
 	}
-	s.shuttingDown = true
+	s.recordSignal(os.Interrupt)
 	now := time.Now()
 	if now.Sub(s.lastCtrlC) < doubleInterruptWindow {
 		s.child.Kill()

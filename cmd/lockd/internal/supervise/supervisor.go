@@ -35,11 +35,11 @@ type Supervisor struct {
 	StopRequests       StopRequests
 	Signals            *Signals
 	StopTime           time.Duration // time that the command has to exit after SIGTERM
-	WaitForDescendants bool          // keep the lock until all descendants have exited
-	StopDescendants    bool          // stop the descendants when the command exits, unless WaitForDescendants is set
+	WaitForDescendants bool          // also wait for daemons, and wait after a failure too
+	StopDescendants    bool          // also stop the descendants after a success, unless WaitForDescendants is set
 	Logf               func(format string, args ...any)
-	// RetryFollows makes any failure count as an interruption, whose descendants keep the lock.
-	RetryFollows bool
+	// Waitf, if not nil, replaces Logf for the messages that name the awaited descendants.
+	Waitf func(format string, args ...any)
 	// Check, if not nil, stops the command when it is unhealthy.
 	Check *Check
 	// OnTerminate, if not nil, is called before the first SIGTERM or SIGINT is forwarded.
@@ -56,15 +56,14 @@ type Supervisor struct {
 	stopCause     error         // why the command was stopped; nil if it was not
 	result        *Result       // nil while the command is running
 	killDenied    bool          // a descendant runs as another user and cannot be killed
-	draining      bool          // the command has exited, and its descendants must exit too
-	// stopTimer fires StopTime after the command has exited, if afterStopTime is to be called then.
-	stopTimer     <-chan time.Time
-	afterStopTime func()
+	leftovers     leftovers
 
 	terminating bool // SIGTERM or SIGINT has arrived
 	// shuttingDown is like terminating, but excludes a Ctrl-C for a command that edits its own
 	// input. An interactive shell keeps running after that, so a later exit is an ordinary one.
 	shuttingDown bool
+	// interrupted is like shuttingDown, but includes SIGQUIT and a SIGHUP that is not a reload.
+	interrupted bool
 
 	receivedAt       map[os.Signal]time.Time // when each signal was last received
 	signalsToForward []os.Signal             // received and not yet forwarded
@@ -102,9 +101,13 @@ const (
 type Result struct {
 	Code    int   // exit code, or 128+n for signal n
 	LossErr error // non-nil if the lock was lost or about to be lost
-	// Signaled reports whether a signal asked the command, or the job of a script, to terminate.
+	// Signaled reports whether a signal asked the command or its remaining work to terminate.
 	Signaled bool
 }
+
+// Succeeded reports whether the command has completed its work. Many programs exit with 0 when a
+// signal stops them early, so the exit code alone does not show that.
+func (r Result) Succeeded() bool { return r.Code == 0 && r.LossErr == nil && !r.Signaled }
 
 // Run calls [Supervisor.AwaitConfirmation], starts a command and supervises it until it exits. It
 // does not start the command if the lock is already lost, for example because a message about the
@@ -122,7 +125,7 @@ func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
 		return Result{Code: exit.LockLost, LossErr: cmp.Or(s.Hold.Err(), errSlowStart)}, nil
 	}
 	if err != nil {
-		return Result{}, StartError(argv[0], err)
+		return Result{}, execError(argv[0], path, err)
 	}
 	return s.watch(c), nil
 }
@@ -133,6 +136,9 @@ func (s *Supervisor) Terminating() bool { return s.terminating }
 // watch supervises a running command until it has ended.
 func (s *Supervisor) watch(c *child) Result {
 	s.child = c
+	if s.Waitf == nil {
+		s.Waitf = s.Logf
+	}
 	defer s.startMessages()()
 	defer c.close()
 	s.receivedAt = map[os.Signal]time.Time{}
@@ -148,9 +154,7 @@ func (s *Supervisor) watch(c *child) Result {
 		select {
 		case e, ok := <-s.child.events:
 			if !ok || s.handleEvent(e) {
-				// A signal to the whole job can end its processes before it is received here.
-				isSignaled := s.terminating || (c.interrupt != nil && s.hasPendingTermination())
-				return Result{Code: s.result.Code, LossErr: s.stopCause, Signaled: isSignaled}
+				return s.finalResult()
 			}
 		case sig := <-s.Signals.C:
 			if c.interrupt != nil && interruptsWait(sig) {
@@ -166,8 +170,10 @@ func (s *Supervisor) watch(c *child) Result {
 			s.forward()
 		case <-s.relayTimer.C:
 			s.relay()
-		case <-s.stopTimer:
-			s.afterStopTime()
+		case <-s.leftovers.stepTimer:
+			s.escalateStop()
+		case <-s.leftovers.reportTimer:
+			s.reportAwaited(s.Waitf)
 		case r := <-s.StopRequests:
 			s.stopDeadline = earliest(s.stopDeadline, r.Deadline)
 			s.stop(r.Cause, "")
@@ -178,17 +184,18 @@ func (s *Supervisor) watch(c *child) Result {
 		case <-timer.C:
 		}
 		timer.Reset(s.enforceDeadline())
+		s.handleDescendants()
 	}
 }
 
-// hasPendingTermination reports whether a terminating signal has arrived but was not handled.
-func (s *Supervisor) hasPendingTermination() bool {
-	select {
-	case sig := <-s.Signals.C:
-		return interruptsWait(sig)
-	default:
-		return false
+// finalResult returns the result once supervision is complete.
+func (s *Supervisor) finalResult() Result {
+	// A signal to the whole job can end its processes before it is received here.
+	for len(s.Signals.C) > 0 {
+		s.recordSignal(<-s.Signals.C)
 	}
+	wasWorkStopped := s.result.Code == 0 && s.leftovers.step >= proctree.AwaitCleanup
+	return Result{Code: s.result.Code, LossErr: s.stopCause, Signaled: s.terminating || s.interrupted || wasWorkStopped}
 }
 
 // enforceDeadline aborts the command if the lock is lost or about to be lost. Otherwise it extends
@@ -255,10 +262,9 @@ func (s *Supervisor) stop(cause error, detail string) {
 	s.child.Stop()
 }
 
-// finished reports whether the command has exited normally and no longer needs the lock, even
-// though its descendants may still be running.
+// finished reports whether the command has exited by itself and has left no descendants.
 func (s *Supervisor) finished() bool {
-	return s.result != nil && !s.WaitForDescendants && !s.draining && s.stopCause == nil
+	return s.result != nil && s.leftovers.awaited.Remaining == 0 && s.stopCause == nil
 }
 
 // abort stops the command after the lock is lost, and sets the final time for SIGKILL. That time is
@@ -310,9 +316,11 @@ func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
 	case proctree.ParentSignaled:
 		s.scheduleRelay(e.Signal)
 	case proctree.GroupSignaled:
-		if e.Signal == syscall.SIGINT {
-			s.handleCtrlC()
-		}
+		s.handleGroupSignal(e.Signal)
+	case proctree.Awaiting:
+		s.noteAwaited(e)
+	case proctree.Terminated:
+		s.reportTerminated(e)
 	case proctree.KillDenied:
 		s.killDenied = true
 		s.logf("process %d (%s) belongs to another user; lockd cannot stop it if the lock is lost", e.PID, e.Name)
@@ -323,15 +331,12 @@ func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
 		}
 	case proctree.Exited:
 		s.handleExit(e)
-		if s.CloseLog != nil && e.Remaining > 0 {
-			s.enqueue(s.CloseLog)
-		}
 	}
 	return s.result != nil && s.stopCause != nil && s.killDenied
 }
 
-// handleExit records the exit of the command and handles its remaining descendants. They are killed
-// if the lock is lost.
+// handleExit records the exit of the command and its remaining descendants. They are killed if the
+// lock is lost.
 func (s *Supervisor) handleExit(e proctree.Event) {
 	s.result = &Result{Code: e.Code}
 	if err := s.Hold.Err(); err != nil && s.stopCause == nil {
@@ -342,9 +347,17 @@ func (s *Supervisor) handleExit(e proctree.Event) {
 		!time.Now().Add(coalesceWindow).Before(s.killAt) {
 		s.logf("the command did not exit in time and was killed")
 	}
-	if e.Remaining > 0 && s.stopCause == nil {
-		s.handleDescendants(e)
+	if e.Remaining == 0 {
+		return
 	}
+	s.noteAwaited(e)
+	if s.CloseLog == nil {
+		return
+	}
+	if s.stopCause == nil { // a descendant may be waiting for CloseLog, so the message cannot be delayed
+		s.reportAwaited(s.Logf)
+	}
+	s.enqueue(s.CloseLog)
 }
 
 // handleSuspend suspends lockd together with the command, which returns control to the shell. lockd
