@@ -80,10 +80,10 @@
 //
 // # Records
 //
-// The state is a set of records: sessions, holds, waiters, revocations, tombstones, runs, ledgers and the
-// expanded state of locks. [Table.Cut] returns the encoded records that changed since the last Cut,
-// and a [Loader] builds a Table from records. [Table.Hash] sums the hashes of all records, the
-// clock and the counters. All nodes have the same hash at the same log index.
+// The state is a set of records: sessions, holds, waiters, revocations, tombstones, runs, ledgers
+// and the expanded state of locks. [Table.Cut] returns the encoded records that changed since the
+// last Cut, and a [Loader] builds a Table from records. [Table.Hash] sums the hashes of all records,
+// the clock and the counters. All nodes have the same hash at the same log index.
 //
 // # Concurrency
 //

@@ -96,7 +96,8 @@ func TestJobIsDueAfterItsLastSuccess(t *testing.T) {
 	}{
 		{"first run fails", 60 * m, 0, 90 * m, locktypes.Failed},
 		{"second run fails", 60 * m, 60 * m, 90 * m, locktypes.Failed},
-		{"manual run succeeds", 0, 70 * m, 160 * m, locktypes.Succeeded},
+		{"other work succeeds", 0, 65 * m, 90 * m, locktypes.Succeeded},
+		{"third run succeeds", 60 * m, 70 * m, 160 * m, locktypes.Succeeded},
 		{"clock is ahead", 60 * m, 9000 * m, 9090 * m, locktypes.Succeeded},
 		{"clock is corrected", 60 * m, 180 * m, 270 * m, locktypes.Succeeded},
 		{"interval changes", 24 * time.Hour, 240 * m, 180*m + 26*time.Hour, locktypes.NoOutcome},
@@ -126,7 +127,7 @@ func TestExpiredRunHasTimeAndHolder(t *testing.T) {
 // The run outlasts its minimum hold time, so only the stored success keeps the standbys that do not
 // fit into the entry from being granted.
 func TestSuccessSkipsManyStandbysWithinEntryLimits(t *testing.T) {
-	fx := newFixture(t)
+	fx := newFixtureAtVersion(t, locktable.VersionJobs)
 	standby := exclusiveOn("job")
 	standby.MinHold, standby.Options = time.Second, &locktable.Options{RetryFailed: true}
 	s := fx.open()
@@ -157,7 +158,7 @@ func TestSuccessSkipsManyStandbysWithinEntryLimits(t *testing.T) {
 
 // A reader does not do the work for which a standby waits.
 func TestSuccessOfReaderDoesNotSkipStandby(t *testing.T) {
-	fx := newFixture(t)
+	fx := newFixtureAtVersion(t, locktable.VersionJobs)
 	s := fx.open()
 	token := fx.acquire(s, locktable.Shared, 0, "job").Token
 	standby := exclusiveOn("job")
@@ -186,7 +187,7 @@ func TestGuardIsFoundBehindOptions(t *testing.T) {
 
 // If the minimum hold time counted from the grant, a retry would make all hosts skip the next run.
 func TestRetryDoesNotReachIntoNextPeriod(t *testing.T) {
-	fx := newFixture(t)
+	fx := newFixtureAtVersion(t, locktable.VersionJobs)
 	start := func(s session.Ref) locktable.Code {
 		a := exclusiveOn("job")
 		a.Request, a.Wait, a.MinHold = fx.request(s), 40*time.Second, 50*time.Second
@@ -247,7 +248,7 @@ func TestStandbyWithoutOutcomeKeepsFailure(t *testing.T) {
 }
 
 func TestDeclaredJobsHaveTheirOwnLimit(t *testing.T) {
-	fx := newFixture(t)
+	fx := newFixtureAtVersion(t, locktable.VersionJobs)
 	s, names := fx.open(), numberedNames("job/", 0, locktable.MaxJobs)
 	for _, name := range names {
 		fx.runJob(s, name, time.Hour, noon, locktypes.Succeeded)

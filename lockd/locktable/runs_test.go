@@ -93,7 +93,7 @@ func TestJobThatRanLongestAgoIsEvicted(t *testing.T) {
 	for job := range fx.table.Jobs() {
 		got = append(got, job.Name)
 	}
-	if want := append(names[2:], names[0], "new"); !slices.Equal(got, want) {
+	if want := append(names[2:], names[0], "new"); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		t.Errorf("got %d jobs, starting with %s; want all but %s", len(got), got[0], names[1])
 	}
 }

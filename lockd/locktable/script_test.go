@@ -329,7 +329,10 @@ func (env *scriptEnv) options(a args) locktable.Options {
 		},
 		Lost: a.has("lost"), Jobs: env.number(a.pairs["jobs"]), UnixMilli: env.number(a.pairs["unix"]),
 		RetryFailed: a.has("retry-failed"), NotStarted: a.has("not-started"),
-		ExpectEvery: env.duration(a.pairs["every"], 0),
+		ExpectEvery: env.duration(a.pairs["every"], 0), Every: a.pairs["schedule"],
+		StartedAt: env.number(a.pairs["started"]), Attempts: uint32(env.number(a.pairs["attempts"])),
+		Completed: env.number(a.pairs["completed"]),
+		Period:    locktable.Period{Start: env.number(a.pairs["period-start"]), End: env.number(a.pairs["period-end"])},
 	}
 	for outcome := locktypes.Succeeded; outcome <= locktypes.Interrupted; outcome++ {
 		if outcome.String() == a.pairs["outcome"] {

@@ -10,50 +10,50 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// JobHealth is the part of a job's row that depends on the time. Its times are Unix times in
+// jobHealth is the part of a job's row that depends on the time. Its times are Unix times in
 // milliseconds, or 0.
-type JobHealth struct {
-	Status locktypes.JobStatus
-	Due    uint64 // time after which the job is overdue, or hung if it is running
-	Missed uint64 // end of the last period without a success
+type jobHealth struct {
+	status locktypes.JobStatus
+	due    uint64 // time after which the job is overdue, or hung if it is running
+	missed uint64 // end of the last period without a success
 }
 
-// JobHealthAt evaluates a monitored job at the time now, when its run in progress, if there is one,
+// jobHealthAt evaluates a monitored job at the time now, when its run in progress, if there is one,
 // has lasted for runningFor.
-func JobHealthAt(d *locktable.JobDetails, runningFor time.Duration, now time.Time) JobHealth {
-	var h JobHealth
+func jobHealthAt(d *locktable.JobDetails, runningFor time.Duration, now time.Time) jobHealth {
+	var h jobHealth
 	isRunning, isMissed, isFailureCurrent := d.Running.Token != 0, false, true
 	if s, current, ok := currentPeriod(d.Schedule.Text, now); ok {
 		pending := firstPendingPeriod(s, &d.Schedule, current)
-		h.Due, h.Missed = startDue(s, d, pending), d.Schedule.Missed
+		h.due, h.missed = startDue(s, d, pending), d.Schedule.Missed
 		if run := d.Schedule.Running; run.End != 0 {
-			h.Due = max(run.End, unixMilli(now.Add(locktypes.Slack(run.Length())-runningFor)))
+			h.due = max(run.End, unixMilli(now.Add(locktypes.Slack(run.Length())-runningFor)))
 			if run.Start <= pending.Start {
 				pending.Start = run.End // The period is not missed while its run may still succeed.
 			}
 		}
 		if isMissed = pending.Start < current.Start; isMissed {
-			h.Missed = current.Start
+			h.missed = current.Start
 		}
 		isFailureCurrent = !isMissed || unixMilli(d.Last.Ended) >= current.Start
-	} else if h.Due = unixMilli(d.Due); isRunning && h.Due != 0 {
-		h.Due = max(h.Due, unixMilli(now.Add(cmp.Or(d.Interval, locktable.DefaultJobInterval)-runningFor)))
+	} else if h.due = unixMilli(d.Due); isRunning && h.due != 0 {
+		h.due = max(h.due, unixMilli(now.Add(cmp.Or(d.Interval, locktable.DefaultJobInterval)-runningFor)))
 	}
-	switch isLate := h.Due != 0 && unixMilli(now) > h.Due; {
+	switch isLate := h.due != 0 && unixMilli(now) > h.due; {
 	case isLate && isRunning:
-		h.Status = locktypes.JobHung
+		h.status = locktypes.JobHung
 	case isFailureCurrent && d.Outcome == locktypes.Failed:
-		h.Status = locktypes.JobFailed
+		h.status = locktypes.JobFailed
 	case isFailureCurrent && d.Outcome == locktypes.Interrupted:
-		h.Status = locktypes.JobInterrupted
+		h.status = locktypes.JobInterrupted
 	case isMissed:
-		h.Status = locktypes.JobMissed
+		h.status = locktypes.JobMissed
 	case isLate:
-		h.Status = locktypes.JobOverdue
+		h.status = locktypes.JobOverdue
 	case isRunning:
-		h.Status = locktypes.JobRunning
+		h.status = locktypes.JobRunning
 	case d.Outcome == locktypes.Succeeded:
-		h.Status = locktypes.JobSucceeded
+		h.status = locktypes.JobSucceeded
 	}
 	return h
 }

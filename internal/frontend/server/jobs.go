@@ -60,8 +60,8 @@ func (s *Server) jobRow(d *locktable.JobDetails, clock time.Duration, now time.T
 		job.Running = wire.JobRun{Token: h.Token, Duration: age, Metadata: h.Metadata, Account: h.Account}
 	}
 	if job.Interval != 0 || job.Schedule != "" || s.hasJobPrefix(d.Name) {
-		health := JobHealthAt(d, job.Running.Duration, now)
-		job.Status, job.Due, job.Missed = health.Status, health.Due, health.Missed
+		health := jobHealthAt(d, job.Running.Duration, now)
+		job.Status, job.Due, job.Missed = health.status, health.due, health.missed
 	}
 	return job
 }

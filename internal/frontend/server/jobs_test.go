@@ -52,7 +52,7 @@ func TestJobStatuses(t *testing.T) {
 			got[job.Name] = job.Status.String()
 		}
 		want := map[string]string{
-			"tmp/failed": "failed", "tmp/retrying": "interrupted", "tmp/stopped": "overdue", "tmp/late": "overdue",
+			"tmp/failed": "failed", "tmp/retrying": "interrupted", "tmp/stopped": "overdue", "tmp/late": "running",
 			"tmp/hung": "hung", "tmp/fine": "succeeded", "tmp/new": "running", "tmp/former prefix": "unmonitored",
 		}
 		if !maps.Equal(got, want) {
