@@ -178,19 +178,23 @@ func (t *Table) recordAttempt(name string, c *claim, outcome locktypes.Outcome) 
 	t.extendLedger(g, c.period.Length())
 }
 
-// recordMissed is called before the success of c. It notes in the job if the preceding period had none.
+// recordMissed is called before the success of c. It notes in the job if the preceding period has
+// none, and corrects that note if the success of that period arrives late.
 func (t *Table) recordMissed(g *ledger, c *claim) {
 	r := t.runs.byName[g.name]
-	if !c.isScheduled || !r.isDeclared() || r.job.schedule == "" || r.job.countFrom >= c.period.Start {
+	if !c.isScheduled || !r.isDeclared() || r.job.schedule == "" {
 		return
 	}
 	isPrevious := func(p periodRecord) bool {
 		return p.outcome == locktypes.Succeeded && p.Start < c.period.Start && c.period.Start <= p.End
 	}
-	if !slices.ContainsFunc(g.periods, isPrevious) {
-		r.job.missed = c.period.Start
-		t.touch(r)
+	if r.job.missed == c.period.End {
+		r.job.missed = 0
 	}
+	if r.job.countFrom < c.period.Start && !slices.ContainsFunc(g.periods, isPrevious) {
+		r.job.missed = c.period.Start
+	}
+	t.touch(r)
 }
 
 // importSuccess is called for the first request with a job's schedule. If the job has succeeded in

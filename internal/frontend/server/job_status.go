@@ -28,7 +28,7 @@ func jobHealthAt(d *locktable.JobDetails, runningFor time.Duration, now time.Tim
 		h.due, h.missed = startDue(s, d, pending), d.Schedule.Missed
 		if run := d.Schedule.Running; run.End != 0 {
 			h.due = max(run.End, unixMilli(now.Add(locktypes.Slack(run.Length())-runningFor)))
-			if run.Start <= pending.Start {
+			if run.Start <= pending.Start && pending.Start < run.End {
 				pending.Start = run.End // The period is not missed while its run may still succeed.
 			}
 		}

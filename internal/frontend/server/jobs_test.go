@@ -80,7 +80,7 @@ func TestJobStandbysAreNotContention(t *testing.T) {
 				for _, m := range minutes {
 					waited, longest = waited+m.Waited, max(longest, m.Longest)
 				}
-				if waited.Round(time.Second) != want || longest != 0 {
+				if waited.Round(time.Second) != want || longest.Round(time.Second) != 0 {
 					t.Errorf("%s: Timeline(%q): got %v waited and a longest wait of %v, want %v and 0s",
 						when, name, waited, longest, want)
 				}
@@ -92,7 +92,8 @@ func TestJobStandbysAreNotContention(t *testing.T) {
 		request(3, wire.Queued, retry)
 		checkWaited("during the run", 0)
 
-		request(4, wire.Queued)
+		request(4, wire.Queued) // granted at the release
+		request(5, wire.Queued)
 		release := c.newRelease(ref, 2, "job", token)
 		release.Options = []wire.Option{{Tag: locktypes.TagOutcome, Number: uint64(locktypes.Succeeded)}}
 		c.call(release, wire.OK)
