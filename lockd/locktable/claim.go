@@ -114,7 +114,8 @@ func (t *Table) completeRun(g *ledger, s *clientSession, c *claim, o *Options) {
 		h.extra.details.claim = nil // The hold will expire, but no longer as a run.
 		t.touch(h)
 	}
-	if t.recordAttempt(g.name, c, locktypes.Succeeded); g.isLatest(c) {
+	t.recordAttempt(g.name, c, locktypes.Succeeded)
+	if g.isLatest(c) {
 		t.updateRun(g.name, func(r *run) {
 			took := time.Duration(0)
 			if h != nil {
@@ -210,19 +211,20 @@ func (t *Table) refusal(l *lock, c *claim, code Code) Code {
 	if verdict := g.verdict(c); verdict != 0 {
 		return verdict
 	}
-	switch {
-	case h == nil && g.find(c) != nil:
-		return RunFailed
-	case h == nil && !c.isScheduled && l.expanded.queue.len() > 0 && l.expanded.queue.first().extras().claim != nil:
-		return code // Another run is about to be granted.
-	case h == nil || isHeldByEarlierRun(l, c):
+	if h == nil || h.extras().endReason != NotEnded { // A queue or a lock-delay is in the way.
+		if g.find(c) != nil {
+			return RunFailed
+		}
 		return RunBlocked
-	case h.extras().endReason != NotEnded && g.find(c) != nil, h.details().workEnd.OrZero().Result.After(
-		h.details().retainedReason).Outcome.Unfinished():
-		return RunFailed // Only the lock-delay or the minimum hold time of the failure remains.
-	case c.isScheduled && h.details().claim.hasPeriod():
+	}
+	// A minimum hold may be the run of a client that sends no option for jobs.
+	switch d := h.details(); {
+	case isHeldByEarlierRun(l, c):
+	case d.workEnd.OrZero().Result.After(d.retainedReason).Outcome.Unfinished():
+		return RunFailed
+	case c.isScheduled && d.claim.hasPeriod():
 		return RunUnfinished
-	case !c.isScheduled && (h.details().claim.hasPeriod() || h.details().hasMinHold()):
+	case !c.isScheduled && (d.claim.hasPeriod() || d.hasMinHold()):
 		return code
 	}
 	return RunBlocked

@@ -233,7 +233,8 @@ func (r *run) setLastRun(h *hold, result Result, endTime time.Duration, unixMill
 	}
 	if result.Outcome == locktypes.Succeeded {
 		j.hasRepeated = j.hasRepeated || j.succeededAt != 0
-		if j.succeededAt = j.endedAt; j.schedule == "" {
+		j.succeededAt = j.endedAt
+		if j.schedule == "" {
 			j.countFrom = j.endedAt
 		}
 	}

@@ -129,7 +129,8 @@ func (t *Table) setLedgerDeadline(g *ledger, at time.Duration) {
 		t.cancelDeadline(&g.deadline)
 		t.ledgers.expiring--
 	}
-	if g.expiresAt = at; at != 0 {
+	g.expiresAt = at
+	if at != 0 {
 		g.deadline = &deadline{at: at, token: g.key, ledger: g}
 		t.deadlines.add(g.deadline)
 		t.ledgers.expiring++
@@ -206,7 +207,8 @@ func (t *Table) importSuccess(name string, c *claim) {
 		h := l.firstHolder()
 		end, took = h.details().workEnd.UnixMilli, h.details().workEnd.At-h.since
 	} else if r != nil && r.job != nil && (r.job.countsOnlyClaims() || r.job.token <= t.lastUnclaimedToken) {
-		if end = r.job.succeededAt; r.job.result.Outcome == locktypes.Succeeded {
+		end = r.job.succeededAt
+		if r.job.result.Outcome == locktypes.Succeeded {
 			took = r.job.took
 		}
 	}

@@ -85,7 +85,8 @@ func (t *Table) updateRun(name string, update func(*run)) {
 		t.runs.listOf(r).remove(r.key)
 	}
 	wasJob := r.isJob
-	if update(r); r.isJob != wasJob {
+	update(r)
+	if r.isJob != wasJob {
 		t.runs.indexJob(r, r.isJob)
 	}
 	r.key, r.at = t.nextOrdinal(), t.clock

@@ -21,24 +21,25 @@ type jobHealth struct {
 // jobHealthAt evaluates a monitored job at the time now, when its run in progress, if there is one,
 // has lasted for runningFor.
 func jobHealthAt(d *locktable.JobDetails, runningFor time.Duration, now time.Time) jobHealth {
-	var h jobHealth
-	isRunning, isMissed, isFailureCurrent := d.Running.Token != 0, false, true
+	h, isRunning, runStart := jobHealth{due: unixMilli(d.Due)}, d.Running.Token != 0, now.Add(-runningFor)
+	isMissed := false
 	if s, current, ok := currentPeriod(d.Schedule.Text, now); ok {
-		pending := firstPendingPeriod(s, &d.Schedule, current)
+		pending, run := firstPendingPeriod(s, &d.Schedule, current), d.Schedule.Running
 		h.due, h.missed = startDue(s, d, pending), d.Schedule.Missed
-		if run := d.Schedule.Running; run.End != 0 {
-			h.due = max(run.End, unixMilli(now.Add(locktypes.Slack(run.Length())-runningFor)))
-			if run.Start <= pending.Start && pending.Start < run.End {
-				pending.Start = run.End // The period is not missed while its run may still succeed.
-			}
+		if run.End != 0 {
+			h.due = max(run.End, unixMilli(runStart.Add(locktypes.Slack(run.Length()))))
 		}
-		if isMissed = pending.Start < current.Start; isMissed {
+		if run.Start <= pending.Start && pending.Start < run.End {
+			pending.Start = run.End // The period is not missed while its run may still succeed.
+		}
+		isMissed = pending.Start < current.Start
+		if isMissed {
 			h.missed = current.Start
 		}
-		isFailureCurrent = !isMissed || unixMilli(d.Last.Ended) >= current.Start
-	} else if h.due = unixMilli(d.Due); isRunning && h.due != 0 {
-		h.due = max(h.due, unixMilli(now.Add(cmp.Or(d.Interval, locktable.DefaultJobInterval)-runningFor)))
+	} else if isRunning && h.due != 0 {
+		h.due = max(h.due, unixMilli(runStart.Add(cmp.Or(d.Interval, locktable.DefaultJobInterval))))
 	}
+	isFailureCurrent := !isMissed || unixMilli(d.Last.Ended) >= h.missed
 	switch isLate := h.due != 0 && unixMilli(now) > h.due; {
 	case isLate && isRunning:
 		h.status = locktypes.JobHung

@@ -71,7 +71,8 @@ func parse(fields []string) (*Schedule, error) {
 		return nil, errors.New("it has no scheduled times")
 	}
 	s := &Schedule{spec: spec, zone: zone}
-	switch spec.Location = time.UTC; {
+	spec.Location = time.UTC
+	switch {
 	case zone == nil && !s.hasEveryHourOfEveryDay():
 		return nil, fmt.Errorf(`%w; add that of the scheduler, as in "%s Europe/Berlin" or "%[2]s UTC"`,
 			ErrNoZone, expression)
@@ -98,9 +99,9 @@ func cutZone(fields []string) (rest []string, zone *time.Location, err error) {
 	if strings.EqualFold(name, "UTC") {
 		return rest, time.UTC, nil
 	}
-	// "Local" and "" would select the zone of whichever node receives the request.
-	if zone, err = time.LoadLocation(name); err != nil || name == "" || strings.EqualFold(name, "Local") ||
-		name == "localtime" {
+	// The local zone would be that of whichever node receives the request.
+	zone, err = time.LoadLocation(name)
+	if err != nil || name == "" || name == "Local" || name == "localtime" {
 		return nil, nil, fmt.Errorf("%q is not a time zone such as Europe/Berlin or UTC", name)
 	}
 	return rest, zone, nil
