@@ -27,7 +27,7 @@ func (g *guardian) startCommand(path string, args []string, terminal int) syscal
 	}
 	killOnParentExit(attr.Sys)
 	err := g.forkExec(path, args, attr)
-	if errors.Is(err, syscall.ENOEXEC) && isText(path) {
+	if errors.Is(err, syscall.ENOEXEC) && IsText(path) {
 		const shell = "/bin/sh"
 		shellErr := g.forkExec(shell, append([]string{shell, path}, args[1:]...), attr)
 		if !errors.Is(shellErr, syscall.ENOENT) { // otherwise the command would seem to be missing
@@ -75,8 +75,8 @@ func (g *guardian) forkExec(path string, args []string, attr *syscall.ProcAttr) 
 	return err
 }
 
-// isText reports whether the first 512 bytes of a file contain no NUL byte.
-func isText(path string) bool {
+// IsText reports whether the first 512 bytes of a file contain no NUL byte.
+func IsText(path string) bool {
 	f, err := os.Open(path)
 	if err != nil {
 		return false

@@ -24,8 +24,9 @@ const (
 func checkFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{
-			Name:  "check",
-			Usage: "Check the leader's health with the shell command `STRING`, and resign after 3 failures in a row",
+			Name: "check",
+			Usage: "Check the leader's health with the command `STRING`, and resign after 3 failures in a row. " +
+				"Shell syntax other than quotes requires /bin/sh",
 		},
 		&cli.DurationFlag{
 			Name: "check-interval", Value: 10 * time.Second,
@@ -38,7 +39,8 @@ func checkFlags() []cli.Flag {
 	}
 }
 
-func (c *runner) validateCheckFlags(req *lockRequest) error {
+// parseCheckFlags sets c.checkArgv, and rejects a check that would stop every leader.
+func (c *runner) parseCheckFlags(ctx context.Context, req *lockRequest) (err error) {
 	f := c.Flags
 	switch interval, startup := f.Duration("check-interval"), f.Duration("check-startup"); {
 	case !f.IsSet("check"):
@@ -53,19 +55,22 @@ func (c *runner) validateCheckFlags(req *lockRequest) error {
 		return c.UsageErrorf("invalid --check-interval %v: must be at least %v", interval, minCheckInterval)
 	case startup < 0:
 		return c.UsageErrorf("invalid --check-startup %v: must not be negative", startup)
+	default:
+		if c.checkArgv, err = supervise.CheckCommand(ctx, f.String("check")); err != nil {
+			return c.UsageErrorf("invalid --check: %v", err)
+		}
 	}
 	return nil
 }
 
 // newCheck returns the check for a command with the environment env, or nil without --check.
 func (c *runner) newCheck(env []string) *supervise.Check {
-	script := c.Flags.String("check")
-	if script == "" {
+	if c.checkArgv == nil {
 		return nil
 	}
 	return &supervise.Check{
 		Interval: c.Flags.Duration("check-interval"), Startup: c.Flags.Duration("check-startup"),
-		Probe: func(ctx context.Context) (string, error) { return supervise.Probe(ctx, script, env) },
+		Probe: func(ctx context.Context) (string, error) { return supervise.Probe(ctx, c.checkArgv, env) },
 	}
 }
 

@@ -139,3 +139,10 @@ func TestCheckPenaltyLastsUntilRecovery(t *testing.T) {
 		t.Errorf("got backoff %v after many failures, want %v", p.backoff, maxCheckBackoff)
 	}
 }
+
+func TestMissingCheckIsRejectedAtStartup(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	p := startShell(t, clitest.ClosedAddress(t), "elect a --check ./missing.sh", "true")
+	expectExit(t, p, exit.Usage, "invalid --check: ./missing.sh: command not found")
+}

@@ -79,7 +79,7 @@ func runElect(ctx context.Context, c *runner) error {
 	if err != nil {
 		return err
 	}
-	if err := c.validateCheckFlags(req); err != nil {
+	if err := c.parseCheckFlags(ctx, req); err != nil {
 		return err
 	}
 	if err := c.findCommand(req); err != nil {

@@ -73,7 +73,7 @@ func commandFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{
 			Name: "command", Aliases: []string{"c"},
-			Usage: "Run `STRING` with /bin/sh -c, or with PowerShell on Windows",
+			Usage: "Run `STRING` with $SHELL -c, like flock(1). The fallback is /bin/sh, and Windows uses PowerShell",
 		},
 		&cli.BoolFlag{
 			Name: "until-last",

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -23,8 +20,6 @@ const (
 	// notStartedTimeout limits the delay that reportNotStarted adds if its only endpoint does not
 	// respond, for a lock that may not be a job.
 	notStartedTimeout = time.Second
-	// maxInterpreterLine is the length of the longest "#!" line that Linux reads, in bytes.
-	maxInterpreterLine = 256
 )
 
 // findCommand sets req.path, so that a missing program is reported before the lock is acquired.
@@ -43,7 +38,7 @@ func (c *runner) findCommand(req *lockRequest) (err error) {
 	if req.minHold == 0 {
 		return nil
 	}
-	interpreter := readInterpreter(req.path)
+	interpreter := supervise.ReadInterpreter(req.path)
 	if interpreter == "" {
 		return nil
 	}
@@ -67,26 +62,6 @@ func withShellHint(err error, argv []string) error {
 		Code: exit.NotFound, Err: err,
 		Hint: "lockd uses no shell after --; for a shell command, use -c " + textvalue.ShellQuote(argv[0]),
 	}
-}
-
-// readInterpreter returns the absolute path in the "#!" line of a script, or "" if it is unknown.
-func readInterpreter(path string) string {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || runtime.GOOS == "windows" {
-		return ""
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return ""
-	}
-	defer func() { _ = f.Close() }()
-	head, _ := io.ReadAll(io.LimitReader(f, maxInterpreterLine))
-	rest, isScript := strings.CutPrefix(string(head), "#!")
-	rest = strings.TrimLeft(rest, " \t")
-	end := strings.IndexAny(rest, " \t\n\x00") // a carriage return is part of the path
-	if !isScript || end < 0 || rest[0] != '/' {
-		return ""
-	}
-	return rest[:end]
 }
 
 // notStartedResult returns the result of a command that could not start. The message omits the

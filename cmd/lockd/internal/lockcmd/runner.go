@@ -28,6 +28,8 @@ type runner struct {
 	forfeits bool
 	// succeeded is true if the release of the current hold reports a success.
 	succeeded bool
+	// checkArgv is the command of --check. It is nil without that flag.
+	checkArgv []string
 	// check is the health check of the current term. It is nil if there is none.
 	check *supervise.Check
 	// startWaitReport starts a wait report: a goroutine that prints why a lock request is still

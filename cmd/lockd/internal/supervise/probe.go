@@ -19,10 +19,9 @@ const (
 	probeExitTimeout = time.Second
 )
 
-// Probe runs a shell script until it exits or ctx ends, and then kills all its processes. It
+// Probe runs a command until it exits or ctx ends, and then kills all its processes. It
 // returns the end of their output, and an error unless the exit code is 0.
-func Probe(ctx context.Context, script string, env []string) (output string, err error) {
-	argv := ShellCommand(script)
+func Probe(ctx context.Context, argv, env []string) (output string, err error) {
 	path, err := LookPath(argv[0])
 	if err != nil {
 		return "", err
@@ -39,7 +38,7 @@ func Probe(ctx context.Context, script string, env []string) (output string, err
 	tree, err := proctree.Start(cmd)
 	_ = w.Close()
 	if err != nil {
-		return "", StartError(argv[0], err)
+		return "", execError(argv[0], path, err)
 	}
 	exitCode, tail := make(chan int, 1), make(chan string, 1)
 	go func() { tail <- readTail(r) }()
