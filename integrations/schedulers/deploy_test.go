@@ -16,7 +16,7 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// A recipe is a shell example from docs/cron.md, with a node and a working directory.
+// A recipe is a shell example from docs/supervision.md, with a node and a working directory.
 type recipe struct {
 	*environment
 	script, lock string
@@ -26,7 +26,7 @@ type recipe struct {
 // newRecipe finds the example that uses a lock, and writes files to its working directory.
 func newRecipe(t *testing.T, lock string, files map[string]string) *recipe {
 	t.Helper()
-	script := example(t, "lockd lock "+lock)
+	script := pageExample(t, "../../docs/supervision.md", "lockd lock "+lock)
 	r := &recipe{environment: newEnvironment(t), script: script, lock: lock, binDir: t.TempDir()}
 	check.OK(t, os.Symlink(testcluster.Binary(t), filepath.Join(r.binDir, "lockd")))
 	for name, text := range files {
@@ -95,6 +95,8 @@ func TestRestOfScriptRecipe(t *testing.T) {
 	if err != nil || !regexp.MustCompile(`^[1-9]\d*\n$`).MatchString(output) {
 		t.Fatalf("first run: got error %v and output %q, want a token", err, output)
 	}
+	_, err = r.client.Lock(t.Context(), r.lock)
+	check.OK(t, err)
 	second := r.command()
 	output, err = check.Output(second)
 	if second.ProcessState.ExitCode() != 75 || output != "" {

@@ -19,7 +19,13 @@ const cronPage = "../../docs/cron.md"
 // example returns the only code block that is marked with the test's name. It must contain text.
 func example(t *testing.T, text string) string {
 	t.Helper()
-	blocks := docgen.Examples(t, cronPage)
+	return pageExample(t, cronPage, text)
+}
+
+// pageExample is like example for any page.
+func pageExample(t *testing.T, page, text string) string {
+	t.Helper()
+	blocks := docgen.Examples(t, page)
 	if len(blocks) != 1 || !strings.Contains(blocks[0].Text, text) {
 		t.Fatalf("got the examples %+v, want one that contains %q", blocks, text)
 	}

@@ -15,12 +15,12 @@ import (
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
-// TestCleanupFollowsUnfinishedRuns ends a run in every way, and then runs the recipe in cron.md.
+// TestCleanupFollowsUnfinishedRuns ends a run in every way, and then runs the documented recipe.
 func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
 	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	recipe := docgen.Examples(t, clitest.DocPath(t, "cron.md"))[0].Text
+	recipe := docgen.Examples(t, clitest.DocPath(t, "supervision.md"))[0].Text
 	const exitsCleanly = "trap 'exit 0' TERM; " + clitest.LoopForever
 	type scene struct {
 		*clitest.Process
