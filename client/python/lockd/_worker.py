@@ -130,36 +130,44 @@ class _Runner:
             raise Closed(FORKED_MESSAGE)
         if "greenlet" in sys.modules:
             _green.open_main_mailbox()
-        context = _telemetry.engine_context()
+        self._post_and_wake(self._post_action, action, _telemetry.engine_context())
+
+    def close(self) -> Future[None]:
+        """Start closing, and return a future that completes when the thread has stopped."""
+        # Otherwise the thread is gone, and may have left the mutex locked.
+        if not self.inherited and not sys.is_finalizing():
+            self._post_and_wake(self._post_stop)
+        return self._stopped
+
+    def _post_and_wake(self, post: Callable[..., None], *arguments: object) -> None:
+        """Call post under the mutex, and wake the thread even if the caller is interrupted."""
         try:
             with self._mutex:
-                if self._lifecycle.is_stopping or sys.is_finalizing():
-                    raise Closed(CLOSED_MESSAGE)
-                self._loop = self._loop or self._start()
-                if not self._loop.post(action, context):  # a signal handler has closed the client
-                    raise Closed(CLOSED_MESSAGE)
+                post(*arguments)
             # The write releases the GIL, so under the mutex it would make all callers queue up.
-            self._loop.wake()
+            if self._loop:
+                self._loop.wake()
         except BaseException:  # Ctrl-C can precede the wakeup
             if self._loop:
                 self._loop.recover_wakeup()
             raise
 
-    def close(self) -> Future[None]:
-        """Start closing, and return a future that completes when the thread has stopped."""
-        if self.inherited or sys.is_finalizing():  # the thread is gone and may have left the mutex locked
-            return self._stopped
-        with self._mutex:
-            if not self._lifecycle.advance(Phase.STOPPING):
-                return self._stopped
-            self._lifecycle.closer = Caller()
-            if self._loop:
-                self._loop.post(self._loop.stop, contextvars.Context())
-                self._loop.wake()
-            else:
-                self.engine.drained = True
-                self._finish()
-        return self._stopped
+    def _post_action(self, action: Callable[[], object], context: contextvars.Context) -> None:
+        if self._lifecycle.is_stopping or sys.is_finalizing():
+            raise Closed(CLOSED_MESSAGE)
+        self._loop = self._loop or self._start()
+        if not self._loop.post(action, context):  # a signal handler has closed the client
+            raise Closed(CLOSED_MESSAGE)
+
+    def _post_stop(self) -> None:
+        if not self._lifecycle.advance(Phase.STOPPING):
+            return
+        self._lifecycle.closer = Caller()
+        if self._loop:
+            self._loop.post(self._loop.stop, contextvars.Context())
+        else:
+            self.engine.drained = True
+            self._finish()
 
     def start_drain(self) -> None:
         async def drain() -> None:

@@ -345,6 +345,15 @@ class LockJobTest(ClientTest):
             self.assertRaises(KeyboardInterrupt, worker.call_soon, ran.set)
         self.assertTrue(ran.wait(TIMEOUT))
 
+    def test_client_closes_although_its_wakeup_was_interrupted(self) -> None:
+        worker = self.client._worker
+        assert worker._runner._loop
+        with mock.patch.object(worker._runner._loop._wakeup, "writer") as writer:
+            writer.write.side_effect = KeyboardInterrupt
+            self.assertRaises(KeyboardInterrupt, worker.close)
+        wait_until(worker.stopped.done)
+        self.assertRaises(lockd.Closed, self.client.holders, self.name)
+
     def test_pipe_stays_open_during_a_late_wakeup(self) -> None:
         runner = self.client._worker._runner
         assert runner._loop and runner._loop._wakeup
