@@ -36,6 +36,7 @@ var sources embed.FS
 // Modules that the tests import, in addition to the standard library.
 const (
 	baseModules   = "msgpack"
+	cronModules   = "msgpack, apscheduler, celery"
 	greenModules  = "msgpack, gevent, eventlet, django"
 	otelModules   = "msgpack, opentelemetry.sdk"
 	pytestModules = "msgpack, pip, setuptools, pytest, pytest_asyncio, xdist, freezegun, time_machine"
@@ -67,6 +68,7 @@ var copySources = sync.OnceValue(func() error {
 // interpreters maps each list of modules to the result of prepareInterpreter.
 var interpreters = map[string]func() string{
 	baseModules:   sync.OnceValue(func() string { return prepareInterpreter(baseModules) }),
+	cronModules:   sync.OnceValue(func() string { return prepareInterpreter(cronModules) }),
 	greenModules:  sync.OnceValue(func() string { return prepareInterpreter(greenModules) }),
 	otelModules:   sync.OnceValue(func() string { return prepareInterpreter(otelModules) }),
 	pytestModules: sync.OnceValue(func() string { return prepareInterpreter(pytestModules) }),

@@ -35,7 +35,7 @@ func TestPython(t *testing.T) {
 		"examples", "exit", "small", "async", "blocking", "short_leases", "faults", "settings",
 		"imports", "identity", "min_hold", "handover", "operator", "arguments", "run_once", "guard",
 		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload", "shutdown",
-		"lead", "hangs", "refused", "time_limit", "standby", "deadline", "own_lock",
+		"lead", "hangs", "refused", "time_limit", "standby", "deadline", "own_lock", "every",
 	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()
@@ -55,6 +55,12 @@ func TestTelemetry(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	runUnitTests(t, findPython(t, otelModules), "telemetry", startNode(t, nil))
+}
+
+func TestSchedules(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	runUnitTests(t, findPython(t, cronModules), "schedules", startNode(t, nil))
 }
 
 func TestTLS(t *testing.T) {

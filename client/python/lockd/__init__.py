@@ -14,6 +14,7 @@ from ._durations import Duration
 from ._options import LockOptions
 from ._result import Outcome, Result
 from ._run_once import current_lock, run_once
+from ._schedule import Schedule
 from ._views import EndReason, Event, Holder, Liveness, LockInfo, Summary, TokenCheck, Waiter
 from .errors import (
     Broken,
@@ -25,6 +26,7 @@ from .errors import (
     Invalid,
     InvalidType,
     Lost,
+    Missed,
     NotAcquired,
     NotHeld,
     Rejected,
@@ -61,12 +63,14 @@ __all__ = [
     "LockInfo",
     "LockOptions",
     "Lost",
+    "Missed",
     "NotAcquired",
     "NotHeld",
     "Outcome",
     "PendingLock",
     "Rejected",
     "Result",
+    "Schedule",
     "Skipped",
     "Summary",
     "TimeLimit",

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 from . import _arguments, _handover, _nesting, _telemetry, _watchdog, wire
 from ._body import announce_release
+from ._completion import CompletionJob
 from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import SHUTDOWN_MESSAGE, Grant
@@ -20,6 +21,7 @@ from ._lock_jobs import ReleaseJob
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Result, build_optional_result, build_result, read_result, result_of
+from ._run import NotRecorded, not_recorded
 from ._threads import Caller, Future, is_exiting, stop_if_exiting
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Worker
@@ -386,6 +388,8 @@ class BaseLock:
 
         An exception raised by the block takes precedence over a release error.
         """
+        if isinstance(error, NotRecorded) and result_of(exc).outcome == "succeeded":
+            raise error
         if not self._log_if_unconfirmed(error) and exc is None:
             if isinstance(error, NotHeld) and self._grant.lease == wire.NO_ID:
                 raise LostBeforeRelease(error.code, f"{self.names[0]}: the hold ended before its release") from error
@@ -406,8 +410,11 @@ class _Release:
         self._ended_by_ref = self._ended_before and not grant.delay_requested
         grant.delay_requested |= delay > 0
         announce_release(grant if grant.lease == wire.NO_ID else grant.lease)
+        self._run = None if delay else grant.succeeded_run()
         grant.end_by_release()
         grant.record_end()
+        if self._run:
+            return CompletionJob(worker, grant, self._run)
         if grant.background_release and not worker.parked:
             self._release_in_background()
             return None
@@ -424,6 +431,10 @@ class _Release:
     def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> bool:
         if error is not None and not isinstance(error, Error):
             return False
+        if self._run:
+            if not self._run.is_recorded:
+                raise not_recorded(self._lock.names[0], error) from error
+            return True
         if self._delay and isinstance(error, Rejected) and not isinstance(error, NotHeld):
             self._lock._release_once.release()
             return False

@@ -1,4 +1,4 @@
-"""Monotonic clocks that keep running while a test uses freezegun or time-machine.
+"""Clocks that keep running while a test uses freezegun or time-machine.
 
 freezegun replaces time.monotonic, also where a module has imported it by name. Neither library
 changes the monotonic clocks of clock_gettime.
@@ -31,3 +31,12 @@ if sys.platform == "win32":
 else:
     now = functools.partial(time.clock_gettime_ns, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
     monotonic = functools.partial(time.clock_gettime, time.CLOCK_MONOTONIC)
+
+
+def unix_milliseconds() -> int:
+    """Return the real wall-clock time. A node would reject a faked one as outside the period."""
+    escape_hatch = getattr(sys.modules.get("time_machine"), "escape_hatch", None)
+    if escape_hatch and escape_hatch.is_travelling():
+        return int(escape_hatch.time.time_ns()) // 10**6
+    read = getattr(sys.modules.get("freezegun.api"), "real_time_ns", time.time_ns)
+    return int(read()) // 10**6

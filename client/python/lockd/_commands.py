@@ -94,7 +94,7 @@ class Acquire(Command):
 
     def __init__(self, session: Owner, request: Request, on_done: Callable[[Reply | Error], None]) -> None:
         kind = wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE
-        if request.options:
+        if request.options and not all(map(wire.is_droppable, request.options)):
             kind = wire.ACQUIRE_OPTIONS
         Command.__init__(self, session, kind, request.fields, on_done)
         self.request, self.name = request, request.names[0]

@@ -85,6 +85,7 @@ class Engine:
         self.background = Tasks()  # commands and cleanup; close() waits for them
         self.releases = _releases.PendingReleases()
         self.acquisitions: dict[Cancelable, Request] = {}  # the calls that wait for a lock
+        self.completions: set[object] = set()  # the calls that record the success of a run
         self.turns = Turns()
         self.lifecycle = Lifecycle()
         self.drained = False  # whether the client was closed without unfinished work
@@ -138,7 +139,8 @@ class Engine:
         return [work.grant for work in self.background if isinstance(work, Release)]
 
     def is_releasing(self) -> bool:
-        return bool(self.lease_blocks or self._leases.has_pending_end or self.unconfirmed_releases())
+        has_pending_lease = self.lease_blocks or self._leases.has_pending_end
+        return bool(has_pending_lease or self.completions or self.unconfirmed_releases())
 
     async def close(self) -> ParkedSession | None:
         """End all holds and requests. Return the session if some locks are still in use."""

@@ -14,8 +14,9 @@ from . import _watchdog, wire
 from ._durations import format_duration
 from ._messages import Outcome, Reply
 from ._result import Report
+from ._run import Run
 from ._threads import Caller, Future
-from .errors import Broken, Error, Lost, NotAcquired, NotHeld, Skipped, TimeLimit, Unavailable, describe, error_for_code
+from .errors import Broken, Error, Lost, NotAcquired, NotHeld, TimeLimit, Unavailable, describe, error_for_code
 
 CLOSED_MESSAGE = "the client is closed"
 SHUTDOWN_MESSAGE = "the client is closed to new work, because it is shutting down"
@@ -47,14 +48,11 @@ def outcome_error(name: str, outcome: Outcome) -> Error | None:
         return None
     if outcome.code == wire.EMBARGO:
         return Unavailable(f"{name}: {describe(outcome.code)}")
-    if outcome.code == wire.SKIPPED:
-        skipped = Skipped(outcome.code, f"{name}: skipped, because another run has succeeded")
-        skipped.holder = outcome.holder or None
-        return skipped
     error = error_for_code(outcome.code, f"{name}: {describe(outcome.code)}")
     if outcome.holder and isinstance(error, NotAcquired):
-        prefix = "" if outcome.code == wire.HELD else f"{describe(outcome.code)}, "
-        error = NotAcquired(outcome.code, f"{name}: {prefix}held by {_quote(outcome.holder)}")
+        if outcome.code != wire.SKIPPED:
+            prefix = "" if outcome.code == wire.HELD else f"{describe(outcome.code)}, "
+            error = type(error)(outcome.code, f"{name}: {prefix}held by {_quote(outcome.holder)}")
         error.holder = outcome.holder
     return error
 
@@ -124,6 +122,7 @@ class Grant:
 
     grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
     limit: Limit | None = None
+    run: Run | None = None  # set if the request had a schedule
     lease_break: Broken | None = None  # a pending break that a renewal reported
     client: object = None  # identifies the client, once a block has started
     own_due = wire.FOREVER  # the request's own deadline, which does not end the hold
@@ -245,6 +244,11 @@ class Grant:
         if not self.limit or self.limit.remaining() or self.report.unused:
             return None
         return self.limit.error if isinstance(self.shared_error(), Lost) else None
+
+    def succeeded_run(self) -> Run | None:
+        """Return the run, if its work has succeeded and the hold is still valid."""
+        result = self.report.result if self.run and not self.shared_error() else None
+        return self.run if result and result.outcome == "succeeded" else None
 
     def release_options(self) -> list[wire.Fields]:
         """Return the options of a session hold's release, which keep the lock-delay of a loss."""

@@ -297,12 +297,15 @@ class ReleaseJob(Job[None]):
         engine = self.worker.engine
         self._complete(engine.timeout_error(engine.config.timeout))
 
-    def _complete(self, error: Error | None) -> None:
-        if self._future.done():
-            return
+    def _unregister(self) -> None:
         engine = self.worker.engine
         engine.calls.remove(self)
         engine.timers.cancel(self._time_out)
+
+    def _complete(self, error: Error | None) -> None:
+        if self._future.done():
+            return
+        self._unregister()
         if error:
             self._future.set_exception(error)
         else:

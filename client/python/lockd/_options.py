@@ -6,17 +6,21 @@ import difflib
 from collections.abc import Callable
 from typing import TypedDict
 
-from . import _arguments, _nesting, wire
+from . import _arguments, _clock, _nesting, wire
 from ._base_lock import BaseLock
 from ._durations import Duration
 from ._request import NominationHandler, Request, min_hold_nanoseconds, ready_at_once, wait_nanoseconds
+from ._run import DEFAULT_TIMEOUT, Run
+from ._schedule import Schedule, schedule_text
 from .errors import invalid, wrong_type
 
 _MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
 _BASIC_OPTIONS = {"wait", "timeout", "deadline", "background_release"}  # most requests have no others
-_JOB_OPTIONS = {"at_most", "retry_failed", "expect_every"}
+_JOB_OPTIONS = {"at_most", "retry_failed", "expect_every", "every", "attempts"}
+_NOT_WITH_EVERY = "at_least", "retry_failed", "expect_every", "shared", "slots", "reentrant"
 _NOT_FOR_LEASES = "at_least", "at_most", "background_release", "reentrant", "retry_failed"
 _MAX_INTERVAL = 366 * 86400 * wire.SECOND
+_MAX_ATTEMPTS = 1000
 
 # Advice for the options of other lock libraries.
 _ADVICE = {
@@ -69,15 +73,27 @@ class LockOptions(TypedDict, total=False):
 
     Without the parent option, re-enter an enclosing block of the same thread or task.
     """
+    every: Schedule | None
+    """Make the request a run of a job that succeeds once in each period of this schedule.
+
+    The request raises Skipped if the period has succeeded, and Missed if it cannot run otherwise.
+    It waits while another run is in progress, and is granted after a delay if that run fails.
+    Without a with block, pass the outcome to release.
+
+    The release of a success waits until the cluster has recorded it. If that takes longer than
+    timeout, or one minute by default, it raises Unavailable, and the job may run again.
+
+    The option requires one exclusive lock. It excludes at_least, retry_failed, expect_every and
+    reentrant.
+    """
+    attempts: int | None
+    """Maximum number of runs in one period, from 1 to 1,000. Requires every. Default: no limit."""
     at_least: Duration | None
     """Minimum time from the grant for which the lock stays unavailable, even after a release."""
     retry_failed: bool
-    """Apply at_least only after the outcome "succeeded". Requires at_least and one exclusive lock.
+    """Make the request a run, as every does, in a period that lasts for at_least from the call.
 
-    The minimum hold time then counts from the call instead of the grant.
-
-    A waiting request is granted if the holder fails or dies, and raises Skipped if it succeeds.
-    Without a with block, pass the outcome to release. An unreported success is run again.
+    The option requires at_least and one exclusive lock. An unreported success is run again.
     """
     at_most: Duration | None
     """Time after which the hold ends with TimeLimit, from the grant or the last Lock.progress.
@@ -97,7 +113,7 @@ class LockOptions(TypedDict, total=False):
     background_release: bool
     """Return from the release without waiting. Others may find the lock held for a round trip.
 
-    The option has no effect on a re-entered lock.
+    The option has no effect on a re-entered lock, or on a successful run with every.
     """
 
 
@@ -128,6 +144,8 @@ def build_request(
         request.timeout = _read_timeout(options.get("timeout"))
         request.background_release = _arguments.flag("background_release", options.get("background_release"))
         request.own_due = _arguments.deadline(options.get("deadline"))
+        if request.run:
+            request.run.timeout = request.timeout or DEFAULT_TIMEOUT
     if origin.entered or request.ancestors:
         outer = *_nesting.limiting_blocks(), *request.ancestors[:1]
         holds = {hold for grant in outer for hold in (grant, *(grant.limited_by if grant.entries > 0 else ()))}
@@ -166,13 +184,23 @@ def _apply_other_options(request: Request, options: LockOptions) -> None:
 
 
 def _apply_job_options(request: Request, options: LockOptions) -> None:
-    at_most, expect_every = options.get("at_most"), options.get("expect_every")
-    if at_most is not None:
+    if (at_most := options.get("at_most")) is not None:
         request.at_most = wire.nanoseconds("at_most", at_most)
         if not request.at_most:
             raise invalid("at_most must be positive")
-    request.retry_failed = _arguments.flag("retry_failed", options.get("retry_failed"))
-    if request.retry_failed:
+    if (every := options.get("every")) is not None:
+        _apply_schedule(request, every, options)
+    elif options.get("attempts") is not None:
+        raise invalid("attempts requires every")
+    else:
+        _apply_interval(request, options)
+
+
+def _apply_interval(request: Request, options: LockOptions) -> None:
+    """Apply the options of a job that has no schedule."""
+    expect_every = options.get("expect_every")
+    retry_failed = _arguments.flag("retry_failed", options.get("retry_failed"))
+    if retry_failed:
         if not request.min_hold:
             raise invalid("retry_failed requires a positive at_least")
         if len(request.names) > 1 or request.mode != wire.EXCLUSIVE:
@@ -183,6 +211,27 @@ def _apply_job_options(request: Request, options: LockOptions) -> None:
         if not wire.SECOND <= interval <= _MAX_INTERVAL:
             raise invalid(f"invalid expect_every {expect_every}: must be between 1 second and 366 days")
         request.options += (wire.required_option(wire.OPTION_EXPECT_EVERY, interval // 10**6),)
+    if retry_failed or (request.min_hold and expect_every is not None):
+        add_start_time(request)
+
+
+def _apply_schedule(request: Request, every: Schedule, options: LockOptions) -> None:
+    if option := next(filter(options.get, _NOT_WITH_EVERY), None):
+        raise invalid(f"every and {option} are mutually exclusive")
+    if len(request.names) > 1:
+        raise invalid("every requires one lock")
+    request.options += (wire.required_option(wire.OPTION_EVERY, data=schedule_text(every).encode()),)
+    add_start_time(request)
+    request.run = Run(request.options)
+    if (attempts := options.get("attempts")) is not None:
+        limit = _arguments.integer("attempts", attempts, 1, _MAX_ATTEMPTS)
+        request.options += (wire.required_option(wire.OPTION_ATTEMPTS, limit),)
+
+
+def add_start_time(request: Request) -> None:
+    """Select the period by the current time, unless the request already has a start time."""
+    if all(tag != wire.OPTION_STARTED_AT for tag, *_ in request.options):
+        request.options += (wire.option(wire.OPTION_STARTED_AT, _clock.unix_milliseconds()),)
 
 
 def campaign_options(

@@ -9,6 +9,7 @@ from . import wire
 from ._durations import Duration
 from ._grant import Grant, earliest_due
 from ._nesting import Origin
+from ._run import Run
 from .errors import invalid
 from .wire import Fields
 
@@ -79,8 +80,8 @@ class Request:
     count: int = 0
     parent: int = 0
     min_hold: int = 0
-    retry_failed: bool = False
-    options: tuple[Fields, ...] = ()  # none of them is droppable
+    options: tuple[Fields, ...] = ()
+    run: Run | None = None  # set if it has a schedule
     at_most: int = 0
     standby: bool = False  # whether this is a run_once call that may wait
     candidate: bool = False  # whether the request campaigns in an election
@@ -112,15 +113,14 @@ class Request:
         """
         may_reenter = self.reentrant and any(set(grant.names) & set(self.names) for grant in self.ancestors)
         is_plain = self.mode == wire.EXCLUSIVE and self.wait in (0, wire.FOREVER) and not self.priority
-        return is_plain and not (self.lease_ttl or self.min_hold or may_reenter)
+        return is_plain and not (self.lease_ttl or self.min_hold or self.run or may_reenter)
 
     def fields(self) -> Fields:
-        """Return the wire fields, with the times that count from the call reduced accordingly."""
+        """Return the wire fields, with the wait time reduced by the time since the call."""
         wait = self.wait if self.wait in (0, wire.FOREVER) else max(self.created_at + self.wait - wire.now(), 1)
-        min_hold = max(self.created_at + self.min_hold - wire.now(), 1) if self.retry_failed else self.min_hold
         fields = [
             self.names, self.mode, self.limit, wait, self.owner, self.reentrant, self.delay,
             self.lease, self.lease_ttl, self.value, self.metadata, self.priority, self.count, self.parent,
-            min_hold,
+            self.min_hold,
         ]  # fmt: skip
         return [*fields, self.options] if self.options else fields

@@ -23,10 +23,12 @@ from ._grant import Grant
 from ._job import Job
 from ._lock_jobs import AcquireJob
 from ._log import log, warn_once
-from ._options import LockOptions, build_request
-from ._request import min_hold_nanoseconds
+from ._options import LockOptions, add_start_time, build_request
+from ._request import Request
+from ._run import DEFAULT_TIMEOUT
+from ._schedule import Schedule, provisional_text
 from ._standby import StandbyJob
-from .errors import Deadlock, NotAcquired, Unavailable, invalid, wrong_type
+from .errors import Deadlock, Missed, NotAcquired, Skipped, Unavailable, invalid, wrong_type
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -59,67 +61,77 @@ class _Decorator(Protocol):
 def run_once(
     name: str | Callable[..., str],
     *,
-    at_least: Duration,
-    retry_failed: bool = False,
+    every: Schedule | None = None,
+    attempts: int | None = None,
     wait: Duration | None = None,
     at_most: Duration | None = None,
-    expect_every: Duration | None = None,
     timeout: Duration | None = None,
     client: Client | AsyncClient | None = None,
+    at_least: Duration | None = None,
+    retry_failed: bool = False,
+    expect_every: Duration | None = None,
 ) -> _Decorator:
-    """Return a decorator that runs a job on only one of the replicas that call it.
+    """Return a decorator that makes a job succeed once per period, on one of the replicas.
 
-    A call returns None without running the job if the job is running or has started within
-    at_least. It raises Unavailable if the cluster does not respond in time, and Lost if the lock
-    was lost while the job ran. A coroutine function is canceled when its lock is lost. Any other
-    function must check current_lock().
+        @lockd.run_once("jobs/report", every="0 3 * * * Europe/Berlin")
+        def report() -> None: ...
+
+    A call stands by while another replica runs the job, and runs it if that replica fails. It
+    returns the job's result, or None if another call has succeeded in this period. Any other end
+    raises its cause: the job's exception, Missed if the job could not run, Lost if its lock was
+    lost, or Unavailable if the cluster did not respond. A standby raises Closed at a shutdown of
+    the client, and at the program's exit if it waits in a ThreadPoolExecutor.
+
+    A coroutine function runs in a task of its own, which is canceled when the lock is lost. Any
+    other function must check current_lock(). A run that was canceled or has lost its lock is not a
+    success, even if it returns.
+
+    With at_least instead of every, a period starts with a call and has one attempt. A call then
+    also returns None if this period's run is in progress, or if the call is nested in a run.
 
     Args:
         name: The name of the lock. It can refer to the job's parameters, as in "sync/{tenant}", or
             be a function that receives the job's arguments and returns the name.
-        at_least: How long the lock stays unavailable after the start of a run, even if the job
-            fails. It should be more than twice the clock skew between the replicas, and shorter
-            than the job's interval. If it is 0, the lock only prevents overlapping runs.
-        retry_failed: Apply at_least only after a success, so that a job that has raised an
-            exception or died can run again at once. The job must tolerate a repeat, because a
-            success that could not be reported is also run again. With this option, at_least
-            counts from the call instead of the start of the run.
-        wait: How long a call stands by while the job runs elsewhere. It runs the job if that run
-            fails, and returns None after a success or this time. A shutdown of the client raises
-            Closed, as does the program's exit for a call in a ThreadPoolExecutor. Requires
-            retry_failed. Default: the call does not wait.
+        every: The schedule on which the job is called: a cron expression with its time zone, a
+            duration of up to one hour, APScheduler's CronTrigger, or Celery's crontab.
+        attempts: The maximum number of runs in one period. Requires every. Default: no limit.
+        wait: How long a call stands by. Default: until shortly before the period ends. With
+            at_least, the option requires retry_failed, and the default is 0.
         at_most: The time after which a run loses its lock with TimeLimit. See LockOptions.
-        expect_every: The interval in which the job should succeed, for "lockd jobs" and alerts.
-        timeout: How long a call waits for the cluster, in addition to wait. It must be shorter than
-            at_least. The client's own timeout also applies. Default: half of at_least, up to 10
-            seconds.
+        timeout: How long a call tries to reach the cluster, before the run and again to record a
+            success. A standby waits through an outage. If wait is set, the client's own timeout
+            also applies, in addition to wait. Default: one minute. With at_least, it must be
+            shorter than that, and the default is half of at_least, up to 10 seconds.
         client: The client to use. Either class works with both kinds of function. Default: a shared
             client that the LOCKD_* environment variables configure on the first call.
+        at_least: The length of a period, for a job without every. It should be more than twice the
+            clock skew between the replicas, and shorter than the job's interval. If it is 0, the
+            lock only prevents overlapping runs.
+        retry_failed: Permit further attempts after a failure. Requires at_least.
+        expect_every: The interval in which a job with at_least should succeed, for alerts.
     """
     if not isinstance(name, str) and not callable(name):
         raise wrong_type(f"invalid name {name!r}: expected a str, or a function that returns one")
     if client is not None and not isinstance(client, (Client, AsyncClient)):
         raise wrong_type(f"invalid client of type {type(client).__name__}: expected a Client or an AsyncClient")
-    min_hold = wire.nanoseconds("at_least", at_least) and min_hold_nanoseconds(at_least)
-    if timeout is None:
-        limit = min(min_hold // 2 or _MAX_DEFAULT_TIMEOUT, _MAX_DEFAULT_TIMEOUT)
-    else:
-        limit = wire.nanoseconds("timeout", timeout)
-    # A request that is delayed for longer than at_least could repeat a completed run.
-    if limit == 0 or 0 < min_hold <= limit:
-        raise invalid(f"invalid timeout {timeout}: must be positive and shorter than at_least")
+    if every is None and at_least is None:
+        raise wrong_type('run_once requires a schedule, such as every="0 3 * * * Europe/Berlin"')
+    if every is not None and at_least is not None:
+        raise invalid("every and at_least are mutually exclusive")
+    min_hold = 0 if at_least is None else wire.nanoseconds("at_least", at_least)
     options: LockOptions = {
-        "wait": 0 if wait is None else wait,
+        "every": every,
+        "attempts": attempts,
+        "wait": 0 if wait is None and every is None else wait,
         "at_least": at_least if min_hold else None,
         "retry_failed": retry_failed,
         "at_most": at_most,
         "expect_every": expect_every,
     }
-    validated = build_request((), options)
-    if validated.wait and not retry_failed:
-        raise invalid("wait requires retry_failed, because the job would otherwise run twice")
-    if timeout is not None and validated.wait != wire.FOREVER:  # it also limits the wait for the release
-        options["timeout"] = (validated.wait + limit) / wire.SECOND
+    validated = build_request((), {**options, "every": None if every is None else provisional_text(every)})
+    if validated.wait and not retry_failed and not validated.run:
+        raise invalid("wait requires every or retry_failed, because the job would otherwise run twice")
+    limit = _read_timeout(timeout, validated)
 
     def decorate(job: Callable[..., Any]) -> Callable[..., Any]:
         _check_job(job)
@@ -152,6 +164,21 @@ def current_lock() -> Lock | AsyncLock:
         raise RuntimeError("current_lock() must be called from a job that is decorated with run_once") from None
 
 
+def _read_timeout(timeout: Duration | None, request: Request) -> int:
+    """Return the nanoseconds for which a call waits for the cluster."""
+    if timeout is not None:
+        limit = wire.nanoseconds("timeout", timeout)
+    elif request.run:
+        limit = DEFAULT_TIMEOUT * wire.SECOND
+    else:
+        limit = min(request.min_hold // 2 or _MAX_DEFAULT_TIMEOUT, _MAX_DEFAULT_TIMEOUT)
+    if limit == 0:
+        raise invalid(f"invalid timeout {timeout}: must be positive")
+    if 0 < request.min_hold <= limit:  # the run would start after its period
+        raise invalid(f"invalid timeout {timeout}: must be shorter than at_least")
+    return limit
+
+
 @functools.cache
 def _default_client() -> Client:
     """Return the shared client. A forked child can use it, and gets its own session."""
@@ -174,11 +201,29 @@ class _Attempt:
         start, worker = wire.now(), self.client._worker
         request = build_request((self.name,), self.options)
         request.timeout = self.timeout / wire.SECOND
+        if request.run:
+            request.run.timeout = request.timeout
+        elif request.min_hold:
+            add_start_time(request)
         try:
             with _telemetry.trace_wait(request):
                 yield StandbyJob(worker, request, self.timeout) if request.wait else AcquireJob(worker, request)
-        except (NotAcquired, Deadlock):  # the caller itself can be running the job
+        except Skipped:
+            log.info("skipping %r: the job has succeeded in this period", self.name)
+        except (NotAcquired, Deadlock) as error:  # the caller itself can be running the job
+            if request.run or isinstance(error, Missed):
+                raise
             log.info("skipping %r: the job is running or has run recently", self.name)
+        if not request.run:  # the cluster ends the wait of a run with a schedule
+            self._discard_if_late(request, start)
+
+    def require_success(self) -> None:
+        """Reject a return from a job that has set another outcome, or has released its own lock."""
+        if self.grant and self.grant.run and not self.grant.run.is_recorded:
+            raise Missed(wire.RUN_FAILED, f'{self.name}: the job has returned without the outcome "succeeded"')
+
+    def _discard_if_late(self, request: Request, start: int) -> None:
+        worker = self.client._worker
         # A short wait time must not keep the job from running under a free lock.
         limit = request.wait if request.place.queued_in else max(request.wait, self.timeout)
         # If the process was paused, the response can arrive before the overdue timer fires.
@@ -198,7 +243,9 @@ def _wrap_blocking(job: Callable[..., T], new_attempt: Callable[..., _Attempt]) 
         if not attempt.grant:
             return None
         with Lock(attempt.client._worker, attempt.grant) as lock, _set_current(lock):
-            return _check_result(job(*args, **kwargs))
+            result = _check_result(job(*args, **kwargs))
+        attempt.require_success()
+        return result
 
     return wrapper
 
@@ -214,9 +261,30 @@ def _wrap_async(
             return None
         async with AsyncLock(attempt.client._worker, attempt.grant) as lock:
             with _set_current(lock):
-                return _warn_if_unfinished(await job(*args, **kwargs))
+                work = functools.partial(job, *args, **kwargs)
+                result = _warn_if_unfinished(await (_run_in_task(work) if attempt.grant.run else work()))
+        attempt.require_success()
+        return result
 
     return wrapper
+
+
+async def _run_in_task(work: Callable[[], Awaitable[T]]) -> T:
+    """Await work, and raise CancelledError after a cancellation even if work has suppressed it.
+
+    That is how gather behaves. Task.cancelling would not do, because a TaskGroup can leave it set.
+    """
+
+    async def run() -> T | SystemExit:
+        try:
+            return await work()
+        except SystemExit as error:  # it would leave the event loop before the lock is released
+            return error
+
+    (result,) = await asyncio.gather(run())
+    if isinstance(result, SystemExit):
+        raise result
+    return result
 
 
 @contextlib.contextmanager

@@ -257,6 +257,7 @@ class SessionState:
             grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
         grant.mode, grant.count, grant.has_lock_delay = request.mode, request.count, request.delay > 0
         grant.own_due, grant.limited_by, grant.value = request.own_due, request.limited_by, request.value
+        grant.run = request.run
         if request.origin:
             grant.requester = request.origin.caller
         if request.lease_ttl:

@@ -24,18 +24,29 @@ class StandbyJob(AcquireJob):
     """
 
     def __init__(self, worker: Worker, request: Request, timeout: int) -> None:
-        """Create the job. The cluster has timeout nanoseconds to respond, beyond the wait time."""
+        """Create the job. The cluster has timeout nanoseconds to respond, beyond the wait time.
+
+        With a schedule, it must queue the request within that time, and then ends the wait itself.
+        """
         super().__init__(worker, request)
         request.standby = True
         request.timeout = None if request.wait == wire.FOREVER else (request.wait + timeout) / wire.SECOND
-        self._response_due = request.created_at + timeout
+        self._timeout = timeout / wire.SECOND
+        self._response_due = request.created_at + min(timeout, worker.engine.config.timeout * wire.SECOND)
         self._pools = sys.modules.get("concurrent.futures.thread")
         self._thread = weakref.ref(threading.current_thread())  # it refers to objects of the application
 
     def _start(self) -> None:
         super()._start()
+        if self._request.run:
+            timer = asyncio.get_running_loop().call_later(self._timeout, self._require_queued)
+            self._future.add_done_callback(lambda _: timer.cancel())
         if self._pools:
             self._check_exit()
+
+    def _require_queued(self) -> None:
+        if not self._request.place.queued_in:
+            self._interrupt(self.worker.engine.timeout_error(self._timeout))
 
     def _check_exit(self) -> None:
         if self._future.done():

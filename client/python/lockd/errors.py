@@ -23,10 +23,16 @@ _OUTCOMES = {
     20: "too many requests from this session for the lock",
     22: "deadlock",
     23: "being broken",
-    27: "skipped",
+    27: "skipped, because another run has succeeded",
+    28: "the job has failed in this period, and this call cannot retry it",
+    29: "the job is blocked by other work, or by the run of another period",
+    30: "this period's run has not finished",
+    31: "the period has ended without a success, or this host's clock is behind",
+    32: "the period has not begun, so this host's clock is ahead of the node's",
+    33: "the cluster's job table is full",
 }
 _CODES_OF_KINDS: dict[ErrorKind, tuple[int, ...]] = {
-    "busy": (5, 6, 7, 22, 27),
+    "busy": (5, 6, 7, 22, 27, 28, 29, 30, 31, 32, 33),
     "lost": (8, 9, 12, 23),
     "invalid": (10, 11, 15, 100, 101, 102, 103, 105, 106),
 }
@@ -123,7 +129,11 @@ class TimedOut(NotAcquired, TimeoutError):
 
 
 class Skipped(NotAcquired):
-    """A request with retry_failed was not granted, because another run has succeeded."""
+    """The run of a job was not granted, because the job has succeeded in this period."""
+
+
+class Missed(NotAcquired):
+    """The run of a job was not granted, although the job has not succeeded in this period."""
 
 
 class NotHeld(Rejected):
@@ -161,6 +171,7 @@ class Forbidden(Rejected):
 _CODES: dict[type[Rejected], tuple[int, ...]] = {
     NotAcquired: (5, 6, 7),
     Skipped: (27,),
+    Missed: (28, 29, 30, 31, 32, 33),
     NotHeld: (8, 9),
     WrongKind: (11,),
     Deadlock: (10, 22),

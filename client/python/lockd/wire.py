@@ -21,7 +21,7 @@ OPEN, CLOSE, ACQUIRE, RELEASE, CANCEL, SET_VALUE = 0x10, 0x11, 0x12, 0x13, 0x14,
 RENEW_LEASE, RELEASE_LEASE, TAKE_LEASE, READY = 0x16, 0x17, 0x18, 0x1C
 BREAK, NOMINATE, ACQUIRE_MIN_HOLD, RELEASE_LEASE_AFTER = 0x19, 0x1B, 0x1D, 0x1F
 CHECK_TOKENS, GET, LIST, WATCH = 0x20, 0x21, 0x22, 0x28
-ACQUIRE_OPTIONS, CLOSE_ON_DISCONNECT = 0x2D, 0x2E
+ACQUIRE_OPTIONS, CLOSE_ON_DISCONNECT, FORGET_JOB = 0x2D, 0x2E, 0x30
 WAIT_OVER, REVOKED, SESSION_ENDED, CHANGED, RESYNC, NODES, NOMINATED = 0x40, 0x41, 0x42, 0x43, 0x44, 0x45, 0x47
 DISK_STALLED, THROTTLE = 0x49, 0x4A
 SUCCESSOR_READY = 0x48
@@ -32,8 +32,9 @@ RENEWED, ENDED = 1, 3  # KeepAlive results
 EXPIRED, BROKEN, FORGOTTEN = 3, 4, 6  # end reasons
 OPTION_OUTCOME, OPTION_EXIT_CODE, OPTION_MESSAGE, OPTION_LOST, OPTION_HOLD_SPAN, OPTION_UNUSED = 1, 2, 3, 4, 5, 6
 OPTION_RETRY_FAILED, OPTION_EXPECT_EVERY = 7, 8
+OPTION_STARTED_AT, OPTION_EVERY, OPTION_ATTEMPTS, OPTION_COMPLETED = 10, 11, 12, 13
 OK, GRANTED, REENTERED, QUEUED, NOT_HELD, GONE, SESSION_UNKNOWN = 1, 2, 3, 4, 8, 9, 12
-HELD, TIMED_OUT, ALREADY_HELD, EMBARGO, SKIPPED = 5, 6, 10, 16, 27
+HELD, TIMED_OUT, ALREADY_HELD, EMBARGO, SKIPPED, RUN_FAILED = 5, 6, 10, 16, 27, 28
 WRONG_CLUSTER, UNAUTHENTICATED = 104, 105
 FAILOVER_CODES = range(109, 114)  # failures that are retried on another node
 RETRYABLE_CODES = range(107, 114)  # all failures that are retried
@@ -59,9 +60,14 @@ def option(tag: int, number: int = 0, data: "bytes | None" = None) -> Fields:
     return [tag, number, data, True]
 
 
-def required_option(tag: int, number: int) -> Fields:
+def required_option(tag: int, number: int = 0, data: "bytes | None" = None) -> Fields:
     """Return an element of an option list that a cluster must either apply or reject."""
-    return [tag, number, None, False]
+    return [tag, number, data, False]
+
+
+def is_droppable(option: Fields) -> bool:
+    _, _, _, droppable = option
+    return bool(droppable)
 
 
 def with_options(fields: Fields, options: list[Fields]) -> Fields:

@@ -28,6 +28,7 @@ ERRORS = {
     lockd.Lost: "lost",
     lockd.TimeLimit: "time-limit",
     lockd.Skipped: "skipped",
+    lockd.Missed: "missed",
     lockd.Broken: "broken",
     lockd.Unauthenticated: "unauthenticated",
     lockd.Forbidden: "forbidden",
@@ -156,7 +157,7 @@ class Driver:
         self.campaigns: list[object] = []  # referenced here because a collected campaign resigns
 
     def options(self, request: Line) -> lockd.LockOptions:
-        keys = ("shared", "slots", "count", "priority", "value", "reentrant", "retry_failed")
+        keys = ("shared", "slots", "count", "priority", "value", "reentrant", "retry_failed", "every", "attempts")
         options = {key: request[key] for key in keys if key in request}
         for key in "wait", "at_least", "at_most", "expect_every", "delay", "timeout":
             if key + "_ms" in request:

@@ -18,6 +18,7 @@ from lockd._job import Job
 NODE = os.environ["LOCKD_ENDPOINTS"]
 TIMEOUT = 60
 BREAK = 0x19
+DISTANT_MONTH = (time.gmtime().tm_mon + 5) % 12 + 1  # no test meets the boundary of a yearly schedule in it
 OVERLOADED, INTERRUPTED = 107, 110
 
 faulthandler.dump_traceback_later(4 * TIMEOUT, exit=True)  # print a traceback if a test hangs

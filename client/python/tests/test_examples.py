@@ -87,6 +87,10 @@ class ExamplesTest(ClientTest):
                 subprocess.check_output([sys.executable, "-Bc", program], cwd=PACKAGE, text=True), r"token \d+"
             )
 
+    def test_readme_job(self) -> None:
+        (program,) = (program for program in README_PROGRAMS if "run_once" in program)
+        self.assertRegex(self.output(self.start_python("-c", program)), r"token \d+")
+
     def test_readme_subprocess_is_killed_at_a_loss(self) -> None:
         (program,) = (program for program in README_PROGRAMS if "subprocess" in program)
         # The line shows that the block is running. An earlier loss would keep it from starting.

@@ -206,7 +206,7 @@ class ResultTest(ClientTest):
             raise subprocess.CalledProcessError(3, "job")
 
         self.assertRaises(subprocess.CalledProcessError, job)
-        self.assertEqual(self.other.holders(self.name)[0].result, Result("failed", 3))
+        self.assertEqual(self.previous(), Result("failed", 3))
 
 
 class ElectionTest(ClientTest):

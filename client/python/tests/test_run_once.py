@@ -34,7 +34,8 @@ class RunOnceTest(ClientTest):
 
     def test_second_call_is_skipped(self) -> None:
         job = self.once(token)
-        self.assertEqual(job(), self.other.holders(self.name)[0].token)
+        self.assertGreater(job(), 0)
+        self.assertEqual(self.other.holders(self.name), [])
         with self.assertLogs("lockd", "INFO") as logs:
             self.assertIsNone(job())
         self.assertIn("skipping", logs.output[0])
@@ -48,7 +49,12 @@ class RunOnceTest(ClientTest):
     def test_failed_run_is_not_repeated(self) -> None:
         job = self.once(lambda: self.other.lock(self.name, wait=0))
         self.assertRaises(lockd.NotAcquired, job)  # the job's own error is not a skip
-        self.assertIsNone(job())
+        self.assertRaisesRegex(lockd.Missed, "has failed in this period", job)
+
+    def test_only_a_run_in_progress_is_skipped(self) -> None:
+        with self.other.lock(self.name):
+            self.assertRaisesRegex(lockd.Missed, "blocked by other work", self.once(token))
+        self.assertEqual(self.once(lambda: [self.once(token)()])(), [None])
 
     def test_name_depends_on_arguments(self) -> None:
         class Service:

@@ -28,6 +28,10 @@ class StandbyTest(ClientTest):
     def start_elsewhere(self) -> lockd.Lock:
         return self.other.lock(self.name, at_least="1h", retry_failed=True)
 
+    def block(self) -> lockd.Lock:
+        """Hold the lock without a run, so that no retry delay follows a failure."""
+        return self.other.lock(self.name)
+
     def stand_by(self, call: Callable[[], Any]) -> Future[Any]:
         pool = ThreadPoolExecutor()
         self.addCleanup(pool.shutdown, wait=False)
@@ -43,7 +47,7 @@ class StandbyTest(ClientTest):
         self.assertIsInstance(pickle.loads(pickle.dumps(caught.exception)), lockd.Skipped)
 
     def test_standby_outlasts_its_timeout_and_its_session(self) -> None:
-        holder, worker = self.start_elsewhere(), self.client._worker
+        holder, worker = self.block(), self.client._worker
         standby = self.stand_by(self.once(wait="30m", timeout="1ms"))
         session = worker.engine.current_session
         assert session
@@ -65,10 +69,13 @@ class StandbyTest(ClientTest):
         for wait in None, "1ns", "20ms":
             self.assertIsNone(self.once(wait=wait)())
         holder.release(outcome="failed")
-        self.assertEqual(self.once(wait="1ns")(), "failed")
+        self.assertRaises(lockd.Missed, self.once(wait="1ns"))
+
+    def test_short_wait_runs_the_job_under_a_free_lock(self) -> None:
+        self.assertEqual(self.once(wait="1ns")(), "unknown")
 
     def test_grant_after_the_wait_time_is_passed_on(self) -> None:
-        holder = self.start_elsewhere()
+        holder = self.block()
         standby = self.stand_by(self.once(wait=100, timeout=300))
         with simulate_suspend(101):
             holder.release(outcome="failed")
@@ -101,7 +108,7 @@ pool.submit(job).add_done_callback(lambda done: print(done.exception(), flush=Tr
 threading.Thread(target=job).start()
 sys.stdin.read()
 """
-        holder, command = self.start_elsewhere(), [sys.executable, "-c", program, self.name]
+        holder, command = self.block(), [sys.executable, "-c", program, self.name]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
             assert process.stdin and process.stdout
             wait_until(lambda: count_waiters(self.name) == 2)
@@ -112,7 +119,7 @@ sys.stdin.read()
 
     def test_invalid_options_are_rejected_before_the_first_call(self) -> None:
         cases: dict[str, dict[str, Any]] = {
-            "wait requires retry_failed": {"wait": 1, "retry_failed": False},
+            "wait requires every or retry_failed": {"wait": 1, "retry_failed": False},
             "requires a positive at_least": {"at_least": 0},
             "invalid retry_failed": {"retry_failed": "no"},
             "invalid wait": {"wait": "31d"},

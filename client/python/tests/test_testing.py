@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -205,11 +206,16 @@ class NodeTest(IsolatedTest):
         self.assertRaises(lockd.Broken, job.result)
         self.assertEqual(self.node.hold("job").previous, "broken")
 
-    def test_lose_ends_the_minimum_hold_of_a_finished_job(self) -> None:
-        job = lockd.run_once("job", at_least=HOUR)(lambda: "ran")
-        self.assertEqual((job(), job()), ("ran", None))
-        self.node.lose("job", timeout=0)
-        self.assertEqual(job(), "ran")
+    def test_lose_lets_a_finished_job_run_again(self) -> None:
+        decorators = {
+            "at_least": lockd.run_once("at_least", at_least=HOUR),
+            "every": lockd.run_once("every", every=f"0 0 1 {(time.gmtime().tm_mon + 5) % 12 + 1} * UTC"),
+        }
+        for name, decorate in decorators.items():
+            job = decorate(lambda: "ran")
+            self.assertEqual((job(), job()), ("ran", None))
+            self.node.lose(name, timeout=0)
+            self.assertEqual(job(), "ran")
 
     def test_outage_names_its_cause(self) -> None:
         self.node.disconnect()

@@ -70,7 +70,7 @@ async def async_work() -> str:
 
 
 def report_outcome(job: str, result: object) -> None:
-    if result is None:
+    if result is None or isinstance(result, lockd.Missed):
         report(job, "skip")
     elif isinstance(result, lockd.Unavailable):
         report(job, "error")

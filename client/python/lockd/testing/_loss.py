@@ -8,9 +8,11 @@ import os
 from collections.abc import Callable
 from typing import TypeVar
 
+from .. import wire
 from .._engine import Engine
 from .._loop import wait_for_future
 from .._threads import Future
+from .._transport import Call
 from .._views import Holder
 from ..errors import Broken, Closed, NotHeld
 from ._redirect import Redirect
@@ -37,8 +39,20 @@ async def lose(operator: Engine, redirect: Redirect, name: str, timeout: float, 
         await asyncio.sleep(_POLL_INTERVAL)
         if any([await _end_hold(operator, redirect, name, token, disconnected) for token in tokens]):
             return True
+        if not tokens and await _forget_finished_job(operator, name):
+            return True
         if expired:
             return False
+
+
+async def _forget_finished_job(operator: Engine, name: str) -> bool:
+    """Forget the periods of a job that is not running, and return whether there was such a job."""
+    with operator.timeout_scope():
+        if await operator.holders(name, liveness=False):
+            return False
+        reply = await operator.transport.command(Call(wire.FORGET_JOB, [name].copy))
+        # The first run of a job may have started in the meantime.
+        return reply.outcome.code == wire.OK and not await operator.holders(name, liveness=False)
 
 
 async def _find_holds(operator: Engine, redirect: Redirect, name: str) -> list[int]:

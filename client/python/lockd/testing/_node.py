@@ -101,8 +101,9 @@ class Node:
 
         When the call returns, a holder in this process has lost the lock, with the error Broken,
         and the node has freed it. After disconnect, the holder's whole session ends with Lost
-        instead, as it would after its TTL. The minimum hold of a finished job also counts, so
-        the job can run again. A holder in a subprocess can lose its hold before the grant arrives.
+        instead, as it would after its TTL. A holder in a subprocess can lose its hold before the
+        grant arrives. If the lock is that of a finished job, the call instead forgets the job's
+        periods, so the job can run again.
 
         Raises AssertionError if the code under test does not hold the lock within timeout. The call
         blocks, so use alose if the holder is an asyncio task.
@@ -123,7 +124,7 @@ class Node:
         As in a real outage, locks stay held until their TTL ends; lose ends them immediately. Until
         reconnect is called, timeout limits the timeout of the clients in this process, so that new
         requests raise Unavailable quickly. A request for a lock first waits for its wait option,
-        which has no limit by default.
+        which has no limit by default, and a job with every waits for the timeout of run_once.
         """
         self._check_open()
         if not (seconds := _arguments.timeout_seconds(timeout)):
