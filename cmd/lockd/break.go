@@ -43,7 +43,10 @@ the cluster. It cannot be renewed past the grace period, and ends when its
 holder releases it or it expires. The same applies to the key of a Redis or
 Kubernetes client. A key without an expiry is freed only by its client or by
 --now, so the command fails if such a key still exists after --grace. The
-minimum hold of a finished job (--at-least) ends immediately.
+minimum hold of a finished command (--at-least) ends immediately.
+
+A finished run of a job holds no lock. To repeat it in the same period, run
+"lockd jobs forget NAME". Breaking a run in progress lets a standby retry it.
 
 The holder, watchers and the history see the reason and the operator's
 --identity. With access rules, they also see the authenticated identity.
@@ -195,7 +198,11 @@ func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name 
 			Err:  fmt.Errorf("%q has no active hold with token %d", name, c.Flags.Uint64("token")),
 		}
 	case len(holders) == 0:
-		return client.Holder{}, &exit.Error{Code: exit.Failure, Err: fmt.Errorf("%q is not held", name)}
+		return client.Holder{}, &exit.Error{
+			Code: exit.Failure, Err: fmt.Errorf("%q is not held", name),
+			Hint: "if it is a job that should run again in this period, use: lockd jobs forget " +
+				textvalue.ShellQuote(name),
+		}
 	}
 	return client.Holder{}, &exit.Error{
 		Code: exit.Failure, Err: fmt.Errorf("%q has %d holders; select one with --token", name, len(holders)),

@@ -29,6 +29,15 @@ func TestBreakRejectsInvalidValues(t *testing.T) {
 	}
 }
 
+func TestBreakOfFreeLockNamesJobsForget(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	_, stderr, code := runAgainst(t, clitest.StartServer(t), "break", "jobs/a")
+	if want := "lockd jobs forget jobs/a"; code != exit.Failure || !strings.Contains(stderr, want) {
+		t.Errorf("got exit code %d and %q, want %d and %q", code, stderr, exit.Failure, want)
+	}
+}
+
 func TestHistoryKeepsFirstAndLastBreak(t *testing.T) {
 	tier.System(t)
 	t.Parallel()

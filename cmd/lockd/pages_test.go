@@ -176,6 +176,10 @@ func TestTroubleshootingPage(t *testing.T) {
 	for _, p := range diagnose.Problems {
 		row(p.Format, p.Cause, p.Remedy, p.Code)
 	}
+	heading("Jobs that have not succeeded")
+	for _, p := range diagnose.JobProblems {
+		row(p.Format, p.Cause, p.Remedy, p.Code)
+	}
 	heading("Rejected requests")
 	for _, e := range apitypes.KnownErrors {
 		row(e.Err.Error(), e.Cause, e.Remedy, e.ExitCode)
@@ -184,7 +188,8 @@ func TestTroubleshootingPage(t *testing.T) {
 }
 
 var codePattern = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?` +
-	`(status|health|doctor|lock|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)\b` +
+	`(status|health|doctor|lock|ls|list|show|version|serve|keyring|members|remove|restore|end-wait|why|history|` +
+	`jobs forget|jobs)\b` +
 	`( --?\w+)*( json| NAME| NODE)?|\B--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
 
 // formatInlineCode wraps flags, variables and commands in backticks, unless they already have them.

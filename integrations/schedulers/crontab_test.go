@@ -3,62 +3,95 @@
 package schedulers_test
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/protocol/schedule"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// scheduledCommand matches a job in a crontab or a systemd unit. Its groups are the path of lockd
-// and the arguments before the job's own command.
-var scheduledCommand = regexp.MustCompile(`(?m)^(?:ExecStart=|(?:[\d*/,-]+ +){5})(\S+) (.*) -- \S+$`)
+// scheduledCommand matches a job in a crontab or a systemd unit. Its groups are the times of a
+// crontab line, the command line before the job's own command, and the value of --every.
+var scheduledCommand = regexp.MustCompile(
+	`(?m)^(?:ExecStart=|((?:[\d*/,-]+ +){5}))(lockd .*--every '([^']+)'.*) -- \S+$`)
 
-// TestShellRecipesRunShortJobsOnce runs each job in the recipes for cron and systemd twice in a
-// row, as two hosts with different clocks would.
-func TestShellRecipesRunShortJobsOnce(t *testing.T) {
-	t.Parallel()
-	packaged := regexp.MustCompile(`src: lockd, dst: ([\w/]+)`).FindStringSubmatch(
-		check.Read(t, "../../packaging/nfpm.yaml"))
-	if packaged == nil {
-		t.Fatal("nfpm.yaml does not install lockd")
-	}
-	for _, block := range docgen.Examples(t, cronPage) {
-		env := newEnvironment(t)
-		text := block.Text
-		jobs := scheduledCommand.FindAllStringSubmatch(text, -1)
-		if len(jobs) == 0 || len(jobs) != strings.Count(text, " -- ") {
-			t.Fatalf("recognized %d jobs in:\n%s", len(jobs), text)
+// cronPath lists the directories in cron's default PATH.
+var cronPath = []string{"/usr/bin", "/bin"}
+
+// expectOneRun runs a command line twice in a row, as two hosts with different clocks would. Both
+// must exit with 0, and only the first may run the job or print anything.
+func expectOneRun(t *testing.T, line string) {
+	t.Helper()
+	env := newEnvironment(t)
+	for host, want := range []string{"ran\n", ""} {
+		script := `lockd() { "$0" "$@"; }; ` + line + " -- echo ran"
+		cmd := check.Command(t, "/bin/sh", "-c", script, testcluster.Binary(t))
+		cmd.Env = []string{
+			"PATH=" + os.Getenv("PATH"), "LOCKD_ENDPOINTS=" + env.cluster.Endpoints()[0], "LOCKD_TIMEOUT=1m",
 		}
-		for _, job := range jobs {
-			line, path, args := job[0], job[1], strings.Fields(job[2]+" -- echo ran")
-			if path != packaged[1] {
-				t.Errorf("%s: got the path %s, but the packages install %s", line, path, packaged[1])
-			}
-			for run, want := range []int{1, 0} {
-				cmd := check.Command(t, testcluster.Binary(t), args...)
-				cmd.Env = []string{
-					"PATH=" + os.Getenv("PATH"), "LOCKD_ENDPOINTS=" + env.cluster.Endpoints()[0], "LOCKD_TIMEOUT=1m",
-				}
-				output, err := check.Output(cmd)
-				if err != nil || strings.Count(output, "ran\n") != want {
-					t.Errorf("%s: host %d got error %v and output %q, want %d runs", line, run+1, err, output, want)
-				}
-			}
+		if output, err := check.Output(cmd); err != nil || output != want {
+			t.Errorf("%s: host %d got error %v and output %q, want %q", line, host+1, err, output, want)
 		}
 	}
 }
 
-// A timer with systemd's default accuracy, a random delay or Persistent can fire after the minimum
-// hold time of another host's run.
-func TestTimerRecipeStartsHostsTogether(t *testing.T) {
+func TestShellRecipesRunShortJobsOnce(t *testing.T) {
 	t.Parallel()
+	packaged := regexp.MustCompile(`src: lockd, dst: ([\w/]+)`).FindStringSubmatch(
+		check.Read(t, "../../packaging/nfpm.yaml"))
+	if packaged == nil || !slices.Contains(cronPath, filepath.Dir(packaged[1])) {
+		t.Fatalf("nfpm.yaml has %q, want lockd in one of %q", packaged, cronPath)
+	}
+	// The documented period could end between the two runs, but this one lasts for months.
+	distant := "0 0 1 " + time.Now().AddDate(0, 6, 0).Format("Jan") + " * UTC"
 	for _, block := range docgen.Examples(t, cronPage) {
-		if !regexp.MustCompile(`^\[Timer]\nOnCalendar=.* UTC\nAccuracySec=1s\n\n`).MatchString(block.Text) {
-			t.Errorf("the timer must have only a time in UTC and an accuracy of one second:\n%s", block.Text)
+		jobs := scheduledCommand.FindAllStringSubmatch(block.Text, -1)
+		if len(jobs) == 0 || len(jobs) != strings.Count(block.Text, " -- ") {
+			t.Fatalf("recognized %d jobs in:\n%s", len(jobs), block.Text)
+		}
+		if strings.Contains(block.Text, "%") {
+			t.Errorf("cron and systemd do not pass %% to the command:\n%s", block.Text)
+		}
+		for _, job := range jobs {
+			times, line, every := strings.Join(strings.Fields(job[1]), " "), job[2], job[3]
+			if _, err := schedule.Parse(every); err != nil || !strings.HasPrefix(every, times) {
+				t.Errorf("%s: got the error %v, want a valid schedule that starts with %q", line, err, times)
+			}
+			expectOneRun(t, strings.Replace(line, every, distant, 1))
+		}
+	}
+}
+
+func TestLinesWithMinimumHoldRunShortJobsOnce(t *testing.T) {
+	t.Parallel()
+	expectOneRun(t, "lockd -q lock jobs/nightly --try -E 0 --at-least 10m --at-most 1h --expect-every 24h")
+	expectOneRun(t,
+		"lockd -q lock jobs/nightly --at-least 12h --retry-failed --wait 3h --at-most 1h --expect-every 24h -E 0")
+}
+
+// TestTimerRecipeMatchesService checks that the timer fires at the times of the service's schedule,
+// and that the service has no start timeout, which would stop a standby.
+func TestTimerRecipeMatchesService(t *testing.T) {
+	t.Parallel()
+	service := regexp.MustCompile(`(?s)\[Service]\n.*?\x60`).FindString(check.Read(t, cronPage))
+	if !strings.Contains(service, "\nType=oneshot\n") || strings.Contains(service, "Timeout") {
+		t.Errorf("the service must have Type=oneshot and no timeout:\n%s", service)
+	}
+	for _, block := range docgen.Examples(t, cronPage) {
+		var hour, minute int
+		var zone string
+		_, err := fmt.Sscanf(block.Text, "[Timer]\nOnCalendar=%d:%d %s", &hour, &minute, &zone)
+		check.OK(t, err)
+		if want := fmt.Sprintf("--every '%d %d * * * %s'", minute, hour, zone); !strings.Contains(service, want) {
+			t.Errorf("the service lacks %s:\n%s", want, service)
 		}
 	}
 }

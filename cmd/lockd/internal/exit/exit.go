@@ -20,6 +20,7 @@ const (
 	NotAcquired   = apitypes.ExitNotAcquired
 	LockLost      = apitypes.ExitLost
 	Denied        = apitypes.ExitDenied
+	Skipped       = 79 // no lease was acquired, because the job's period has succeeded
 	NotExecutable = 126
 	NotFound      = 127
 	SignalBase    = 128 // plus the signal number

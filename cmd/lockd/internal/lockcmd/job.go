@@ -1,43 +1,44 @@
 package lockcmd
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
+// needsCommand is the format of the error for a job's flag without a command.
+const needsCommand = "%s requires a COMMAND, whose exit code shows whether the job has succeeded"
+
 // jobFlags returns the flags for a scheduled job that several hosts start.
 func jobFlags() []cli.Flag {
-	return []cli.Flag{
+	return append(scheduleFlags(),
 		&cli.DurationFlag{
 			Name: "at-least",
-			Usage: "Keep the lock for at least `DURATION` after acquiring it, even if the command exits earlier. " +
-				"With --try or --retry-failed, other hosts then skip a scheduled job; otherwise they run it later",
+			Usage: "Keep the lock for at least `DURATION` after acquiring it, as a rate limit. With a COMMAND and " +
+				"--try or --retry-failed, skip further runs for that long instead. For a scheduled job, use --every",
 		},
 		&cli.BoolFlag{
 			Name: "retry-failed",
-			Usage: "Apply --at-least only after a success. While another host runs the job, stand by: run the " +
-				"command if that host fails or dies, and exit with the code of -E if it succeeds",
+			Usage: "With --at-least, stand by while another host runs the job: run the command if that host " +
+				"fails or dies, and exit with the code of -E if it succeeds",
 		},
 		expectEveryFlag(),
-	}
+	)
 }
 
 func expectEveryFlag() cli.Flag {
 	return &cli.DurationFlag{
 		Name:  "expect-every",
-		Usage: "Monitor the lock as a job that should have the outcome \"succeeded\" once per `DURATION`",
+		Usage: "Monitor the lock as a job without a schedule that should succeed once per `DURATION`",
 	}
 }
 
 // validateJobFlags rejects invalid uses of --retry-failed and --expect-every.
 func (c *runner) validateJobFlags(req *lockRequest) error {
 	const maxInterval = 366 * 24 * time.Hour
-	const needsCommand = "%s requires a COMMAND, whose exit code shows whether the job has succeeded"
 	f := c.Flags
 	switch interval := f.Duration("expect-every"); {
 	case !f.IsSet("expect-every"):
@@ -70,20 +71,32 @@ func (c *runner) warnAboutRepeat(req *lockRequest) {
 	}
 	c.warnedAboutRepeat = true
 	c.Infof("warning: --at-least alone only delays a second run of the job; " +
-		"to skip it instead, use --try or --retry-failed")
+		"to skip it instead, use --every SCHEDULE")
 }
 
 // warnAboutSkippedRuns prints a warning if the minimum hold time of a run covers the next one.
 func (c *runner) warnAboutSkippedRuns(req *lockRequest) {
 	if interval := c.Flags.Duration("expect-every"); interval > 0 && req.minHold >= interval {
-		c.Infof("warning: --at-least is not less than --expect-every, so the next run can find the lock still held")
+		c.Infof("warning: --at-least is not less than --expect-every, so it can suppress the next run; " +
+			"replace both with --every SCHEDULE")
 	}
 }
 
-// skippedError returns the error for a request with --retry-failed whose job is already done.
-func skippedError(req *lockRequest) error {
-	return &exit.Error{
-		Code: req.conflictExitCode,
-		Err:  fmt.Errorf("%q skipped: another run has succeeded", req.names[0]),
+// runOptions returns the client options that select the period of a run. It returns nil if req is
+// not a run.
+func (c *runner) runOptions(req *lockRequest) []client.Option {
+	startedAt := client.StartedAt(c.invokedAt)
+	if req.schedule != "" {
+		options := []client.Option{startedAt, client.Every(req.schedule)}
+		if c.Flags.IsSet("attempts") {
+			options = append(options, client.Attempts(c.Flags.Int("attempts")))
+		}
+		return options
 	}
+	hasOutcome := len(req.argv) > 0
+	skipsRepeats := req.minHold > 0 && (req.tryOnly || req.retryFailed)
+	if hasOutcome && skipsRepeats && len(req.names) == 1 && c.isExclusive() {
+		return []client.Option{startedAt}
+	}
+	return nil
 }

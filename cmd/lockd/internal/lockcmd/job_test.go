@@ -77,8 +77,7 @@ func TestStandbySurvivesOutages(t *testing.T) {
 	l := clitest.MustLock(t, c, "a")
 	proxy.Partition()
 	p := startShell(t, proxy.Addr().String(), standbyArgs+"-q --timeout 1s --wait 1h --ttl "+clitest.ShortTTL, "exit 7")
-	// The first outage lasts until a longer --timeout has passed.
-	expectExit(t, startShell(t, proxy.Addr().String(), "lock a --timeout 2s", "true"), exit.Unavailable, "lockd: ")
+	outlastTimeout(t, proxy.Addr().String())
 	proxy.Heal()
 	waitForQueue(t, c, 1)
 	proxy.Partition()
@@ -90,29 +89,35 @@ func TestStandbySurvivesOutages(t *testing.T) {
 	expectExit(t, p, 7, "")
 }
 
-// The minimum hold time would otherwise reach into the job's next period.
-func TestOutageAtStartCountsTowardMinHold(t *testing.T) {
+// A period that began with the connection would reach into the job's next one.
+func TestPeriodStartsBeforeOutage(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	for _, wait := range []string{"", "--wait 1h"} {
-		endpoint, c := clitest.StartServerAndClient(t)
-		proxy := clitest.NewProxy(t)
-		p := startShell(t, proxy.Addr().String(), standbyArgs+"-q --timeout 500ms "+wait, "true")
-		conn, err := proxy.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		start := time.Now()
-		// The outage lasts until a longer --timeout has passed.
-		clitest.Run(t, proxy.Addr().String(), "lock", "b", "--timeout", "1s")
-		outage := time.Since(start)
-		_ = conn.Close()
-		proxy.Start(t, endpoint)
-		expectExit(t, p, 0, "")
-		if info, err := c.Get(t.Context(), "a"); err != nil || info.Holders[0].Left > time.Hour-outage {
-			t.Errorf("%q: Get() = %+v, %v; want a minimum hold time without the outage", wait, info, err)
-		}
+	endpoint := clitest.StartServer(t)
+	proxy := clitest.NewProxy(t)
+	const args = "lock a -q --at-least 2s --retry-failed --wait 1h"
+	p := startShell(t, proxy.Addr().String(), args, "true")
+	conn, err := proxy.Accept()
+	if err != nil {
+		t.Fatal(err)
 	}
+	outlastTimeout(t, proxy.Addr().String())
+	_ = conn.Close()
+	proxy.Start(t, endpoint)
+	expectExit(t, p, 0, "")
+	expectExit(t, startShell(t, endpoint, args, "exit 7"), 7, "")
+}
+
+func TestSkipDoesNotHideFailedRun(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	const flags = " -q --try -E 0 --at-least 1h"
+	expectExit(t, startShell(t, endpoint, "lock good"+flags, "true"), 0, "")
+	expectExit(t, startShell(t, endpoint, "lock good"+flags, "exit 7"), 0, "")
+	expectExit(t, startShell(t, endpoint, "lock bad"+flags, "exit 3"), 3, "")
+	expectExit(t, startShell(t, endpoint, "lock bad"+flags, "true"), exit.NotAcquired, "has failed in this period")
+	expectExit(t, startShell(t, endpoint, "lock bad -E 9 --try --at-least 1h", "true"), 9, "lockd jobs forget bad")
 }
 
 func TestStandbyReportsUnusableCluster(t *testing.T) {
@@ -203,9 +208,10 @@ func TestRetainedLockIsExplained(t *testing.T) {
 	expectExit(t, startShell(t, endpoint, "lock good --at-least 1h", "true"), 0, "")
 	expectExit(t, startShell(t, endpoint, "lock bad --at-least 1h", "exit 3"), 3, "")
 	for args, want := range map[string]string{
-		"good --try": "has finished (succeeded", "bad --try": "lockd break bad", "bad --wait 1ms": "--retry-failed",
+		"good --try": "has finished (succeeded", "bad --try": "lockd break bad",
+		"bad --at-least 1h --wait 1ms": "--every",
 	} {
-		p := startShell(t, endpoint, "lock --at-least 1h "+args, "true")
+		p := startShell(t, endpoint, "lock "+args, "true")
 		expectExit(t, p, exit.NotAcquired, want)
 		if text := p.ErrBuf.String(); strings.Contains(text, "held by") || strings.Contains(text, "warning") {
 			t.Errorf("%s: got %q, want no holder and no warning", args, text)

@@ -36,11 +36,18 @@ func LeaseAcquire(p *command.Program) *cli.Command {
 				Usage: "Keep the lock unavailable for `DURATION` if the lease expires",
 			},
 			&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
-		}, waitFlags()),
-		Description: limitHelp + `
+		}, scheduleFlags(), waitFlags()),
+		Description: `With --every, the lease is a run of a job, as described in "lockd help lock".
+Its period succeeds when "lockd lease release" reports --exit-code 0 or the
+outcome "succeeded". The exit code 0 always means that the lease was acquired.
+If the period has already succeeded, lockd prints no reference and exits with
+79, so that a script cannot repeat the work by mistake.
+
+` + limitHelp + `
 
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h --try) || exit
+ref=$(lockd lease acquire jobs/etl --every '@daily UTC') || exit  # 79 if done
 lockd lease acquire gpu --slots 4 -o json
 lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
 		Action: action(p, runLeaseAcquire),
@@ -154,13 +161,10 @@ func (c *runner) parseLeaseRequest() (*lockRequest, error) {
 	req := &lockRequest{
 		names: names, multiLock: f.Bool("all"), tryOnly: f.Bool("try"), maxWait: f.Duration("wait"),
 		conflictExitCode: f.Int("conflict-exit-code"),
-		ttl:              client.DefaultTTL, options: LockOptions(c.Flags),
+		ttl:              client.DefaultTTL,
 	}
 	if f.IsSet("wait") && req.maxWait <= 0 {
 		req.tryOnly = true
 	}
-	if err := c.validateLockFlags(req); err != nil {
-		return nil, err
-	}
-	return req, c.validateJobFlags(req)
+	return req, c.completeRequest(req)
 }

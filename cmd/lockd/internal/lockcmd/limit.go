@@ -1,6 +1,7 @@
 package lockcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -24,17 +25,32 @@ const responseMargin = time.Second
 // errLimit cancels a request that has no result at its time limit.
 var errLimit = errors.New("time limit reached")
 
-// withLimit returns a context that ends at the time limit of --try or --wait. The cluster enforces
-// --wait too, but only while it is reachable and has a leader. The limit is at least --timeout, so
-// that a short wait survives a leader election.
+// withLimit returns a context that ends at the time limit of --try or --wait, or shortly before the
+// period of --every ends. The cluster enforces these limits too, but only while it is reachable and
+// has a leader. The limit is at least --timeout, so that a short wait survives a leader election.
 func (c *runner) withLimit(ctx context.Context, req *lockRequest) (context.Context, context.CancelFunc) {
-	if !req.hasLimit() {
+	if !req.hasLimit() && req.schedule == "" {
 		return context.WithCancel(ctx)
 	}
-	wait := req.remainingWait()
-	// The term wait applies if the sum overflows.
-	limit := max(c.Timeout()-time.Since(c.startedAt), responseMargin, wait+responseMargin, wait)
-	return context.WithTimeoutCause(ctx, limit, errLimit)
+	limit := time.Until(req.giveUpAt)
+	if req.hasLimit() {
+		wait := req.remainingWait()
+		limit = req.withinPeriod(max(wait+responseMargin, wait)) // the term wait applies if the sum overflows
+	}
+	return context.WithTimeoutCause(ctx, max(limit, c.Timeout()-time.Since(c.startedAt), responseMargin), errLimit)
+}
+
+// withinPeriod shortens d, so that it ends before the period of --every, if there is one.
+func (req *lockRequest) withinPeriod(d time.Duration) time.Duration {
+	if req.schedule == "" {
+		return d
+	}
+	return min(d, time.Until(req.giveUpAt))
+}
+
+// standbyConnectTime returns the time for which a standby tries to open its session.
+func (req *lockRequest) standbyConnectTime() time.Duration {
+	return req.withinPeriod(cmp.Or(req.maxWait, req.minHold, time.Until(req.giveUpAt)))
 }
 
 // limitError returns the error for a request that was canceled at its time limit. That is a
@@ -49,6 +65,9 @@ func (c *runner) limitError(ctx context.Context, req *lockRequest, cl *client.Cl
 	c.ReleaseTimedOut = ctx.Err() != nil || errors.Is(err, client.ErrUnavailable)
 	if c.wasQueued && !c.ReleaseTimedOut && why.Obstacle != client.ObstacleRestore {
 		return c.notAcquired(req, cause)
+	}
+	if req.schedule != "" && !req.tryOnly {
+		return jobError(req, diagnose.StandbyCutOff)
 	}
 	return diagnose.NoResult.Wrap(apitypes.QuoteList(req.names), nil)
 }

@@ -51,12 +51,27 @@ exclusive, later --shared holds do not replace it as the previous hold.
 
 lockd exits with the command's exit code, or with one of these:
   69        The cluster is unavailable
-  75        The lock was not acquired; -E changes this code
+  75        The lock was not acquired, or a job's period has not succeeded;
+            -E changes this code
   76        The lock was lost or broken, or --at-most has passed
   77        The access rules deny the request
   126, 127  The command is not executable, or was not found
 
 ` + limitHelp + `
+
+With --every, the command is a job that succeeds once in each period, from one
+scheduled time to the next. Start the same line on every host, with cron or a
+systemd timer. One host runs the command, and the others stand by: they exit
+with 0 when it has succeeded, and retry it after a delay if it fails. A standby
+also waits through an outage, until --wait has passed or the period is about to
+end. The exit code 0 always means that the period has succeeded. After any other
+end, lockd prints the cause, even with -q. A command that exits with 0 after a
+signal has not succeeded, and lockd exits with 1. To repeat a period that has
+succeeded, first run "lockd jobs forget NAME".
+
+With --at-least and either --try or --retry-failed, a period starts with lockd
+and lasts for that duration. A skipped run then exits with the code of -E. If a
+failed or earlier run is the cause, lockd reports that even with -q and -E 0.
 With --retry-failed, connecting may take all of --wait, or else of --at-least.
 
 Without a command, lockd prints the token and holds the lock until it receives
@@ -79,12 +94,12 @@ Examples:
 lockd lock jobs/nightly -- ./nightly.sh --full
 lockd lock db/migrate --wait 30s -- ./migrate.sh        # give up after 30s
 lockd lock cache --try -E 0 -- ./refresh.sh             # skip if held
-lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # one run per minute
+lockd lock mail --at-least 50s -- ./mail.sh             # rate limit
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore
 lockd lock config --shared -c 'cat config | ./check'
 lockd lock --all accounts/1 accounts/2 -- ./transfer.sh
-# Run a job on several hosts until one of them succeeds:
-lockd lock jobs/sync --at-least 12h --retry-failed --wait 3h -- ./nightly.sh
+# In the crontab of every host, run a job until one of them succeeds:
+lockd lock jobs/nightly --every '0 3 * * * Europe/Berlin' -- ./nightly.sh
 # Hold the lock until this script and its child processes have exited:
 LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit
 export LOCKD_TOKEN`
@@ -149,15 +164,15 @@ func (c *runner) acquireAndRun(
 	cl *client.Client,
 	s *client.Session,
 	sigs *supervise.Signals,
-) error {
+) (err error) {
 	stopRequests := supervise.NewStopRequests()
 	var l *client.Lock
-	err := c.acquire(ctx, req, cl, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
+	err = c.acquire(ctx, req, cl, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
 		l, err = req.send(ctx, cl, append(options, stopRequests.OnBreak()))
 		return err
 	})
 	if l != nil {
-		defer c.unlock(ctx, req, l, sigs)
+		defer func() { err = cmp.Or(c.unlock(ctx, req, l, sigs), err) }()
 	}
 	if errors.Is(err, client.ErrLockLost) { // the hold ended while a message about the wait blocked
 		return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
@@ -204,6 +219,9 @@ func (c *runner) withSession(
 		cfg.Grace = req.grace
 		cfg.Program = req.programName()
 		cfg.TracerProvider, cfg.MeterProvider = c.tracing.TracerProvider, c.tracing.MeterProvider
+		if c.isUnattendedJob(req) {
+			cfg.OnUnreachable = reportLongOutage(cfg.OnUnreachable)
+		}
 	})
 	if err != nil {
 		return err
@@ -216,8 +234,8 @@ func (c *runner) withSession(
 	switch {
 	case req.isService && !req.hasLimit():
 		s, err = c.awaitSession(ctx, sigs, cl)
-	case req.retryFailed && !req.tryOnly:
-		s, err = openSession(ctx, sigs, cl, max(cmp.Or(req.maxWait, req.minHold), c.Timeout()))
+	case (req.retryFailed || req.schedule != "") && !req.tryOnly:
+		s, err = openSession(ctx, sigs, cl, max(req.standbyConnectTime(), c.Timeout()))
 		req.waited = time.Since(c.startedAt)
 	default:
 		s, err = openSession(ctx, sigs, cl, c.Timeout())
@@ -230,7 +248,7 @@ func (c *runner) withSession(
 	if err == nil {
 		err = checkStillHeld(ctx, cl, req, f(ctx, cl, s, sigs))
 	}
-	return errors.Join(err, c.Disconnect(ctx, cl))
+	return errors.Join(explainSignal(req, err), c.Disconnect(ctx, cl))
 }
 
 // openSession opens a session within timeout. This step is separate from the wait for the lock, so
@@ -294,11 +312,13 @@ func (req *lockRequest) send(ctx context.Context, cl *client.Client, options []c
 
 // notAcquired returns the error for a request that failed with cause because of a conflict.
 func (c *runner) notAcquired(req *lockRequest, cause error) error {
-	if c.Quiet {
+	switch {
+	case errors.Is(cause, client.ErrSkipped):
+		return c.skippedError(req)
+	case errors.Is(cause, client.ErrMissed), req.schedule != "":
+		return missedError(req, cause)
+	case c.Quiet:
 		return &exit.Error{Code: req.conflictExitCode} // no message, because cron emails any output
-	}
-	if errors.Is(cause, client.ErrSkipped) {
-		return skippedError(req)
 	}
 	var reasons []string
 	if req.maxWait > 0 {
@@ -353,32 +373,6 @@ func lostError(l *client.Lock, cause error) error {
 		Code:     exit.LockLost,
 		LockLost: true,
 		Err:      fmt.Errorf("%s: %w", apitypes.QuoteList(l.Names()), cause),
-	}
-}
-
-// unlock releases l. If the cluster does not respond, the lock is freed when the session ends.
-func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock, sigs *supervise.Signals) {
-	timeout, consequence := command.CloseTimeout, ""
-	if req.retryFailed && c.succeeded { // a standby repeats the job unless this release arrives
-		timeout, consequence = max(timeout, req.ttl), ", and the job may then run again"
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
-	defer cancel()
-	if timeout > command.CloseTimeout { // a signal restores the ordinary timeout
-		waitCtx, stopWaiting := sigs.Context(ctx)
-		defer stopWaiting()
-		defer context.AfterFunc(waitCtx, func() { time.AfterFunc(command.CloseTimeout, cancel) })()
-	}
-	lost := l.Err() != nil
-	release := l.Unlock
-	if c.forfeits {
-		release, c.forfeits = l.Forfeit, false
-	}
-	err := release(ctx)
-	c.ReleaseTimedOut = ctx.Err() != nil
-	if err != nil && !lost && !errors.Is(err, client.ErrLockLost) {
-		c.Infof("the cluster did not confirm the release; %s stays locked until the session expires%s",
-			apitypes.QuoteList(req.names), consequence)
 	}
 }
 
@@ -455,7 +449,7 @@ func (c *runner) superviseCommand(
 	endSpan(result.Code, cmp.Or[error](result.LossErr, &exit.Error{Code: result.Code}))
 	switch {
 	case result.LossErr == nil:
-		return &exit.Error{Code: result.Code}
+		return commandError(req, result)
 	case req.isElection:
 		return &exit.Error{
 			Code:     exit.LockLost,

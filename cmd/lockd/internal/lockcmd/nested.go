@@ -102,14 +102,11 @@ func (c *runner) requestLock(
 			withdraw = c.declareRole(ancestors, q.Holders)
 			c.warnIfNested(req, q.Holders)
 			c.warnAboutRepeat(req)
-			c.handleQueued(q)
+			c.handleQueued(req, q)
 			stopStandby = c.service.standBy(ctx, s)
 		}))
 		if req.maxWait > 0 {
 			options = append(options, client.MaxWait(req.remainingWait()))
-		}
-		if req.retryFailed { // the minimum hold time includes the time for connecting
-			options = append(options, client.AtLeast(max(req.minHold-time.Since(c.startedAt), 1)))
 		}
 		if len(blockedLocks) > 0 {
 			options = append(options, client.Parent(blockedLocks[0]))

@@ -6,12 +6,12 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/tier"
+	"github.com/lockd/lockd/lockd"
 )
 
 func writeScript(t *testing.T, text string, mode os.FileMode) string {
@@ -50,7 +50,7 @@ func TestUnstartableJobFails(t *testing.T) {
 			if job := onlyJob(t, c); job.Status != client.JobFailed || int(job.Last.Result.ExitCode) != test.code {
 				t.Errorf("got %+v with the run %+v, want a failure with code %d", job, job.Last, test.code)
 			}
-			expectExit(t, start("--", healthy), 7, "")
+			expectExit(t, start(strings.Replace(test.args, "-c", "--", 1), healthy), 7, "")
 		})
 	}
 }
@@ -58,14 +58,14 @@ func TestUnstartableJobFails(t *testing.T) {
 func TestStartFailureIsRecordedDespiteHungNode(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	endpoint, c := clitest.StartServerAndClient(t)
+	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.JobPrefixes = []string{"jobs/"} })
+	c := clitest.NewClient(t, endpoint)
 	endpoints := clitest.NewProxy(t).Addr().String() + "," + endpoint
-	for name := range strings.FieldsSeq("a b c d e f") { // the client tries the endpoints in random order
-		if err := clitest.MustLock(t, c, name, client.ExpectEvery(time.Hour)).Unlock(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+	for suffix := range strings.FieldsSeq("a b c d e f") { // the client tries the endpoints in random order
+		name := "jobs/" + suffix
 		clitest.Run(t, endpoints, "lock", name, "--timeout", "1m", "--", "no-such-program")
-		if table, err := c.Jobs(t.Context(), name); err != nil || table.Jobs[0].Status != client.JobFailed {
+		if table, err := c.Jobs(t.Context(), name); err != nil || len(table.Jobs) != 1 ||
+			table.Jobs[0].Status != client.JobFailed {
 			t.Fatalf("Jobs(%q) = %+v, %v; want a failed job", name, table, err)
 		}
 	}

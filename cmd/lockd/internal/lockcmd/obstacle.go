@@ -87,7 +87,7 @@ func retainedError(req *lockRequest, info client.LockInfo) error {
 	if h := info.Holders[0]; h.Result.Outcome.Unfinished() {
 		// The token keeps a later use of this command from stopping a new run.
 		hint = fmt.Sprintf("to allow another run now: lockd break %s --token %d\n"+
-			"to allow one after every failure, run the job with --retry-failed", name, h.Token)
+			"to retry a scheduled job after every failure, use --every instead of --at-least", name, h.Token)
 	}
 	return &exit.Error{
 		Code: req.conflictExitCode, Hint: hint,

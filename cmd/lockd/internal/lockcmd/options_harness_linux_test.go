@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
@@ -121,6 +122,8 @@ func (c *pairCase) arguments(name, script string, pid int, extra ...string) []st
 		switch option {
 		case "all":
 			args = append(args, name+"/second")
+		case "every":
+			args = append(args, "--every", distantSchedule())
 		case "for":
 			args = append(args, "--for", strconv.Itoa(pid))
 		case "command":
@@ -243,13 +246,13 @@ func (r *pairRun) waitForGrant() client.Holder {
 
 // holdObservation is the state that a test observes while lockd holds an uncontended lock.
 type holdObservation struct {
-	lock          client.LockInfo
-	holder        client.Holder
-	session       client.SessionInfo
-	request       wire.Acquire
-	marker        string // content of the marker file; empty without a command
-	stdout        string
-	heldAfterExit bool
+	lock         client.LockInfo
+	holder       client.Holder
+	session      client.SessionInfo
+	request      wire.Acquire
+	marker       string // content of the marker file; empty without a command
+	stdout       string
+	blocksRepeat bool // the lock stays held after the exit, or the job's next run is skipped
 }
 
 // observeHold acquires a free lock, records its state and lets lockd exit.
@@ -275,8 +278,12 @@ func (c *pairCase) observeHold() *holdObservation {
 	if code := r.wait(); code != 0 {
 		t.Errorf("got exit code %d (want 0), stderr: %s", code, r.stderr.String())
 	}
-	_, err := cl.TryLock(t.Context(), r.name, c.conflictingOptions()...)
-	if h.heldAfterExit = errors.Is(err, client.ErrNotAcquired); h.heldAfterExit && !c.has("at-least") {
+	options := c.conflictingOptions()
+	if c.has("at-least") && c.isRun(c.has("try")) {
+		options = append(options, client.AtLeast(time.Hour), client.StartedAt(time.Now()))
+	}
+	_, err := cl.TryLock(t.Context(), r.name, options...)
+	if h.blocksRepeat = errors.Is(err, client.ErrNotAcquired); h.blocksRepeat && !c.has("at-least") {
 		t.Error("lock is still held after lockd exited")
 	}
 	return h

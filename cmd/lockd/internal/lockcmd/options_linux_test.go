@@ -62,7 +62,7 @@ func optionSpecs() map[string]optionSpec {
 		},
 		"identity": {args: "--identity i", check: func(h *holdObservation) bool { return h.holder.Identity == "i" }},
 		"value":    {args: "--value v", check: func(h *holdObservation) bool { return string(h.holder.Value) == "v" }},
-		"at-least": {args: "--at-least 1h", check: func(h *holdObservation) bool { return h.heldAfterExit }},
+		"at-least": {args: "--at-least 1h", check: func(h *holdObservation) bool { return h.blocksRepeat }},
 		"command":  {check: func(h *holdObservation) bool { return h.marker != "" }},
 		"for":      {check: func(h *holdObservation) bool { return h.stdout == fmt.Sprintln(h.holder.Token) }},
 
@@ -80,6 +80,8 @@ func optionSpecs() map[string]optionSpec {
 		"yield-after":        {args: "--yield-after 200ms", scenario: (*pairCase).checkYield},
 		"at-most":            {args: "--at-most 1h", scenario: (*pairCase).checkAtMost},
 		"expect-every":       {args: "--expect-every 1h", scenario: (*pairCase).checkExpectEvery},
+		"every":              {scenario: (*pairCase).checkEvery},
+		"attempts":           {args: "--attempts 1", requiredOption: "every", scenario: (*pairCase).checkAttempts},
 		"check":              {args: "--check true", scenario: (*pairCase).checkUnhealthy},
 		"check-interval": {
 			args: "--check-interval 1h", requiredOption: "check", scenario: (*pairCase).checkUnhealthy,
@@ -105,6 +107,14 @@ var optionConflicts = []struct{ a, b, wordA, wordB string }{
 	{"until-last", withoutCommand, "--until-last", "COMMAND"},
 	{"stop-time", withoutCommand, "--stop-time", "COMMAND"},
 	{"check", withoutCommand, "--check", "COMMAND"},
+	{"every", "for", "--every", "--for"},
+	{"every", "retry-failed", "--every", "--retry-failed"},
+	{"every", "at-least", "--every", "--at-least"},
+	{"every", "expect-every", "--every", "--expect-every"},
+	{"every", "shared", "--every", "--shared"},
+	{"every", "slots", "--every", "--slots"},
+	{"every", "all", "--every", "--all"},
+	{"every", withoutCommand, "--every", "COMMAND"},
 	{"expect-every", withoutCommand, "--expect-every", "COMMAND"},
 	{"expect-every", "for", "--expect-every", "COMMAND"},
 	{"retry-failed", "for", "--retry-failed", "COMMAND"},
@@ -191,6 +201,9 @@ func (c *pairCase) checkContended(message string) {
 	} else if !c.has("try") {
 		extra = []string{"--try"}
 	}
+	if c.isRun(!c.has("wait")) {
+		message = `blocks it (held by "the-test")`
+	}
 	want := exit.NotAcquired
 	if c.has("conflict-exit-code") {
 		want = 33
@@ -199,6 +212,14 @@ func (c *pairCase) checkContended(message string) {
 	if code := r.wait(); code != want || !strings.Contains(r.stderr.String(), message) {
 		c.t.Errorf("got exit code %d, stderr: %s; want %d and %q", code, r.stderr.String(), want, message)
 	}
+}
+
+// isRun reports whether the case's request is a run of a job, given whether it has --try.
+func (c *pairCase) isRun(isTry bool) bool {
+	if c.has("shared") || c.has("slots") || c.has("all") || c.has("for") {
+		return false
+	}
+	return c.has("every") || c.has("retry-failed") || (c.has("at-least") && isTry)
 }
 
 // conflictingOptions returns the options of a request that conflicts with the case's request.
@@ -292,6 +313,24 @@ func (c *pairCase) checkExpectEvery() {
 	if err != nil || len(table.Jobs) == 0 || table.Jobs[0].Interval != time.Hour {
 		c.t.Errorf("Jobs() = %+v, %v; want an hourly job", table, err)
 	}
+}
+
+// checkEvery checks that a success skips the next run.
+func (c *pairCase) checkEvery() {
+	name := c.newName()
+	for _, script := range []string{"true", "exit 3"} {
+		r := c.start(name, script)
+		if code := r.wait(); code != 0 {
+			c.t.Errorf("%s: got exit code %d (want 0), stderr: %s", script, code, r.stderr.String())
+		}
+	}
+}
+
+// checkAttempts checks that a failed run is not retried.
+func (c *pairCase) checkAttempts() {
+	name := c.newName()
+	c.start(name, "exit 3").wait()
+	c.start(name, "true").waitForStderr("has failed in this period")
 }
 
 // checkRetryFailed checks that a failed run has no minimum hold time.

@@ -29,6 +29,10 @@ type lockRequest struct {
 	minHold            time.Duration // from --at-least
 	maxHold            time.Duration // from --at-most
 	retryFailed        bool
+	// schedule is the value of --every with its time zone, or "" if the flag is not set.
+	schedule string
+	// giveUpAt is shortly before the end of the schedule's period. It is zero without a schedule.
+	giveUpAt time.Time
 	// pid is the process ID from --for, or 0 if the flag is not set.
 	pid int
 	// targetExited is closed when the process with the ID pid exits.
@@ -85,17 +89,22 @@ func (c *runner) parseLockRequest() (*lockRequest, error) {
 	if req.stopTime == 0 {
 		req.stopTime = min(5*time.Second, req.minTimeToExpiry()/3)
 	}
-	if err := c.validateLockFlags(req); err != nil {
-		return nil, err
+	return req, c.completeRequest(req)
+}
+
+// completeRequest validates req, and sets its period and its client options.
+func (c *runner) completeRequest(req *lockRequest) error {
+	steps := []func(*lockRequest) error{
+		c.checkScheduleQuotes, c.validateLockFlags, c.validateCommandFlags, c.validateScheduleFlags,
+		c.validateJobFlags, c.selectPeriod,
 	}
-	if err := c.validateCommandFlags(req); err != nil {
-		return nil, err
+	for _, step := range steps {
+		if err := step(req); err != nil {
+			return err
+		}
 	}
-	if err := c.validateJobFlags(req); err != nil {
-		return nil, err
-	}
-	req.options = LockOptions(c.Flags)
-	return req, nil
+	req.options = append(LockOptions(c.Flags), c.runOptions(req)...)
+	return nil
 }
 
 // validateLockFlags rejects invalid or conflicting lock options.
@@ -149,7 +158,7 @@ func (c *runner) validateCommandFlags(req *lockRequest) error {
 		return c.UsageErrorf("--for and -c (--command) are mutually exclusive")
 	case f.IsSet("for") && len(req.argv) > 0:
 		return c.UsageErrorf("--for and -- COMMAND are mutually exclusive")
-	case len(req.argv) == 0 && slices.Contains(f.Args().Slice(), "--"):
+	case len(req.argv) == 0 && slices.Contains(f.Args().Slice(), "--") && !c.IsOneOf("lease"):
 		return c.UsageErrorf("missing command after --")
 	case f.IsSet("at-least") && (req.minHold < time.Second || req.minHold > maxMinHold):
 		return c.UsageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.FormatDuration(req.minHold))

@@ -14,6 +14,8 @@ import (
 type runner struct {
 	*command.Context
 
+	// invokedAt is the time on the host's clock that selects the period of a run.
+	invokedAt time.Time
 	// startedAt is when lockd began to connect, or to campaign again.
 	startedAt time.Time
 	// wasQueued is true if the cluster has queued the current request.
@@ -46,5 +48,7 @@ type runner struct {
 // action adapts run to a cli.ActionFunc. Signals do not cancel the context that is passed to run,
 // because a runner forwards them to its command.
 func action(p *command.Program, run func(context.Context, *runner) error) cli.ActionFunc {
-	return p.RawAction(func(ctx context.Context, c *command.Context) error { return run(ctx, &runner{Context: c}) })
+	return p.RawAction(func(ctx context.Context, c *command.Context) error {
+		return run(ctx, &runner{Context: c, invokedAt: time.Now()})
+	})
 }

@@ -3,6 +3,7 @@ package lockcmd
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -20,6 +21,9 @@ const (
 	// waitLogDelay applies if standard error is not a terminal. A single message is then printed
 	// after this delay, so that a short wait does not cause an email from cron.
 	waitLogDelay = 10 * time.Second
+	// jobOutageLogDelay is the length of an outage after which an unattended job reports it. It
+	// covers the reboot of a node.
+	jobOutageLogDelay = 5 * time.Minute
 )
 
 // The status line starts with waitLabel and two spaces, and leaves the last column empty.
@@ -29,7 +33,7 @@ const (
 )
 
 // handleQueued reports the holders and the queue position of a waiting request.
-func (c *runner) handleQueued(q client.QueueInfo) {
+func (c *runner) handleQueued(req *lockRequest, q client.QueueInfo) {
 	c.wasQueued = true
 	holders := "held"
 	if len(q.Holders) > 0 {
@@ -40,9 +44,26 @@ func (c *runner) handleQueued(q client.QueueInfo) {
 		position = fmt.Sprintf("%d ahead in the queue", q.Ahead)
 	}
 	c.Verbosef("waiting: %s, %s", holders, position)
-	if !c.Verbose && !c.Quiet {
+	if !c.Verbose && !c.Quiet && !c.isUnattendedJob(req) {
 		c.endWaitReport()
 		c.stopWaitReport = c.startWaitReport()
+	}
+}
+
+// isUnattendedJob reports whether req has a schedule and no user watches its progress. Waiting is
+// then normal and causes no output, because cron emails any output.
+func (c *runner) isUnattendedJob(req *lockRequest) bool {
+	return req.schedule != "" && !c.Verbose && !terminal.IsTerminal(c.Stderr)
+}
+
+// reportLongOutage returns a handler for client.Config.OnUnreachable that calls report only once,
+// after jobOutageLogDelay.
+func reportLongOutage(report func(time.Duration, error)) func(time.Duration, error) {
+	var once sync.Once
+	return func(elapsed time.Duration, err error) {
+		if elapsed >= jobOutageLogDelay {
+			once.Do(func() { report(elapsed, err) })
+		}
 	}
 }
 
@@ -166,6 +187,9 @@ func formatObstacle(explanation client.Explanation, position string) string {
 	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0,
 		explanation.Obstacle == client.ObstacleNone:
 		text = "the lock is being granted"
+		if explanation.Lock.LastResult.Outcome.Unfinished() { // only a retry waits long for a free lock
+			text = "the retry of an unfinished run is delayed"
+		}
 	}
 	return text
 }

@@ -51,6 +51,11 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 			time.Hour,
 			"lockd: waiting: \"b\" must also be free\n",
 		},
+		{
+			client.Explanation{Lock: client.LockInfo{LastResult: client.Result{Outcome: client.OutcomeFailed}}},
+			time.Hour,
+			"lockd: waiting: the retry of an unfinished run is delayed\n",
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var buf bytes.Buffer
