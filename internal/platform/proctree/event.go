@@ -94,7 +94,7 @@ const (
 	AwaitCleanup
 	// Terminate sends SIGTERM to all processes.
 	Terminate
-	// KillIgnoring kills the remaining processes once none of them is handling a termination signal.
+	// KillIgnoring kills the remaining processes once none is handling a termination signal.
 	KillIgnoring
 	// KillRemaining kills the remaining processes.
 	KillRemaining

@@ -143,7 +143,8 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	var exited, finished bool
 	for {
 		var e Event
-		if _, err := fmt.Fscanf(r, eventFormat, &e.Kind, &e.Code, &e.Signal, &e.Remaining, &e.PID, &e.Name); err != nil {
+		_, err := fmt.Fscanf(r, eventFormat, &e.Kind, &e.Code, &e.Signal, &e.Remaining, &e.PID, &e.Name)
+		if err != nil {
 			break
 		}
 		finished = e.Kind == guardianFinished

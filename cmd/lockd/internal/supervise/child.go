@@ -70,7 +70,7 @@ func StartError(name string, err error) *exit.Error {
 func execError(name, path string, err error) *exit.Error {
 	startErr := StartError(name, err)
 	if _, statErr := os.Stat(path); statErr == nil && errors.Is(err, os.ErrNotExist) {
-		startErr.Hint = "the file exists, so check its interpreter: the first line of a script, or the loader of a binary"
+		startErr.Hint = "the file exists, so check its interpreter: a script's first line, or a binary's loader"
 	}
 	return startErr
 }

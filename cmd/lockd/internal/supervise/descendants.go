@@ -73,8 +73,8 @@ func (s *Supervisor) escalateStop() {
 	case s.leftovers.step == proctree.AwaitCleanup:
 		s.startStep(proctree.Terminate)
 	case s.shuttingDown:
-		// A script often dies before its worker. As for the command itself, the sender of the signal
-		// decides how long a graceful shutdown may take.
+		// A script often dies before its worker. As for the command itself, the sender of the
+		// signal decides how long a graceful shutdown may take.
 		s.startStep(proctree.KillIgnoring)
 	default:
 		s.startStep(proctree.KillRemaining)
