@@ -110,7 +110,8 @@ func (req *acquireRequest) init(c *Client, names []string, wait time.Duration, o
 	req.msg.Priority = uint8(req.priority)
 	req.msg.Value = slices.Clone(req.msg.Value)
 	if req.job != nil {
-		req.msg.Options = req.jobOptions()
+		req.fixStartTime()
+		req.msg.Options = slices.Collect(req.job.All)
 	}
 	if req.session == nil {
 		req.session = c.Session()

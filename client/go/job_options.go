@@ -87,11 +87,12 @@ func (c *Client) ReportNotStarted(ctx context.Context, names []string, r Result,
 		return &Error{Code: uint16(wire.Invalid), Known: true, Err: err}
 	}
 	notStarted := func(req *acquireRequest) {
+		job := req.ensureJob()
+		req.fixStartTime()
 		req.msg.Wait = 0
 		req.msg.MinHold = 0
 		req.hasMinHold = false
 		req.msg.Reentrant = false
-		job := req.ensureJob()
 		job.Result = r
 		job.NotStarted = true
 		job.RetryFailed = false
@@ -110,14 +111,12 @@ func (req *acquireRequest) ensureJob() *locktypes.Options {
 	return req.job
 }
 
-// jobOptions returns the options of the request in the form of the protocol. It fixes the start time
-// of a run, so that all attempts select the same period.
-func (req *acquireRequest) jobOptions() []wire.Option {
+// fixStartTime sets the default start time of a run, so that all attempts select the same period.
+func (req *acquireRequest) fixStartTime() {
 	job := req.job
 	if !req.hasStart && (req.hasSchedule || job.RetryFailed || (req.hasMinHold && req.hasInterval)) {
-		job.StartedAt = uint64(time.Now().UnixMilli())
+		job.StartedAt, req.hasStart = uint64(time.Now().UnixMilli()), true
 	}
-	return slices.Collect(job.All)
 }
 
 func (req *acquireRequest) validateJob() error {

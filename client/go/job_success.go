@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -35,7 +36,7 @@ const (
 func (l *Lock) storeResultLocked(r Result, isValid bool) {
 	l.result = r
 	switch {
-	case l.unlocked || !l.req.hasSchedule:
+	case l.unlocked, !l.req.hasSchedule:
 	case r.Outcome != OutcomeSucceeded:
 		l.success = noSuccess
 	case isValid:
@@ -46,6 +47,9 @@ func (l *Lock) storeResultLocked(r Result, isValid bool) {
 }
 
 func (l *Lock) successState() successState {
+	if !l.req.hasSchedule {
+		return noSuccess
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.forfeited || l.isOverLimit.Load() {
@@ -99,12 +103,8 @@ func (l *Lock) reportSuccess(ctx context.Context) error {
 
 // releaseTimeout returns how long WithLock waits for the release of l.
 func (l *Lock) releaseTimeout() time.Duration {
-	switch {
-	case l.successState() != successValid:
+	if l.successState() != successValid {
 		return l.session.c.cfg.RequestTimeout
-	case l.req.hasTimeout:
-		return l.req.timeout
-	default:
-		return defaultReportTimeout
 	}
+	return cmp.Or(l.reportTimeout, l.req.timeout, defaultReportTimeout)
 }

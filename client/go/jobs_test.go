@@ -88,13 +88,14 @@ func TestJobsReadsAllPages(t *testing.T) {
 		c, p := env.newProxiedClient("a")
 		p.onResponse = func(m wire.Message) []wire.Message {
 			const pageSize = 400
-			if r, ok := m.(*wire.JobsReply); ok && len(r.Jobs) > pageSize {
-				r.Jobs, r.More = r.Jobs[:pageSize], true
+			if r, ok := m.(*wire.JobsReply); ok {
+				r.More = r.More || len(r.Jobs) > pageSize
+				r.Jobs, r.Full = r.Jobs[:min(len(r.Jobs), pageSize)], true
 			}
 			return []wire.Message{m}
 		}
 		var names, got []string
-		for i := range client.MaxJobs - 2 {
+		for i := range 1100 {
 			names = append(names, fmt.Sprintf("jobs/%04d", i))
 		}
 		for batch := range slices.Chunk(append([]string{"a", "z"}, names...), 64) {
@@ -114,9 +115,9 @@ func TestForgetJobKeepsLock(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, ctx := env.newClient("a"), t.Context()
 		succeed(t, mustLock(t, c, "x", jobOptions()...))
+		l := mustLock(t, c, "x")
 		must(t, c.ForgetJob(ctx, "x"))
-		wantMatch(t, errOf(c.TryLock(ctx, "x")), client.ErrNotAcquired)
-		time.Sleep(2 * time.Minute)
+		must(t, l.Unlock(ctx))
 		wantMatch(t, c.ForgetJob(ctx, "x"), client.ErrNotFound)
 		mustLock(t, c, "x", jobOptions()...)
 		onlyJob(t, c)

@@ -26,6 +26,8 @@ type Lock struct {
 	acquireCall *pendingCall
 	limit       *timeLimit // nil without AtMost
 
+	reportTimeout time.Duration // see work.Hold.LimitReport; 0 unless set
+
 	token          uint64
 	floor          uint64
 	previous       Previous

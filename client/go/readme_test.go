@@ -55,14 +55,12 @@ func ExampleTimeout() {
 	// Output: running jobs/nightly
 }
 
-func ExampleRetryFailed() {
+func ExampleEvery() {
 	c, stop := startExampleNode()
 	defer stop()
 	ctx := context.Background()
 	for range 2 {
-		err := c.WithLock(ctx, "jobs/nightly", job,
-			client.AtLeast(12*time.Hour), client.RetryFailed(), client.MaxWait(3*time.Hour),
-			client.AtMost(time.Hour), client.ExpectEvery(24*time.Hour))
+		err := c.WithLock(ctx, "jobs/nightly", job, client.Every("@monthly Europe/Berlin"))
 		if errors.Is(err, client.ErrSkipped) {
 			fmt.Println("another run has succeeded")
 		}

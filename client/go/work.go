@@ -28,6 +28,8 @@ func (h jobHold) Call(ctx context.Context, job func(context.Context) error) erro
 // Discard is used by work.Discard.
 func (h jobHold) Discard() { h.l.discard() }
 
+func (h jobHold) LimitReport(d time.Duration) { h.l.reportTimeout = d }
+
 func (h jobHold) MarkStanding() {
 	h.l.hasJobs.Store(true)
 	h.l.isStanding.Store(true)

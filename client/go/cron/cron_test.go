@@ -123,12 +123,12 @@ func TestLockerHoldsUntilJobEndsDuringShutdown(t *testing.T) {
 		shutdown()
 		wantError(t, "job context", ctx.Err(), context.Canceled)
 		advance(3 * atLeast)
-		a.lock(t.Context(), t, client.ErrNotAcquired)
-		b.lock(t.Context(), t, client.ErrNotAcquired)
+		a.lock(t.Context(), t, client.ErrMissed)
+		b.lock(t.Context(), t, client.ErrMissed)
 		wantError(t, "Unlock", l.Unlock(job), nil)
 		a.lock(job, t, context.Canceled)
 		b.lock(t.Context(), t, nil)
-		a.wantLog(t, "\n", 0)
+		a.wantLog(t, "\n", 1)
 	})
 }
 
@@ -143,8 +143,8 @@ func TestLockerCancelsJobOnLoss(t *testing.T) {
 		wantError(t, "cause", context.Cause(ctx), client.ErrLockLost)
 		a.heal()
 		advance(2 * atLeast)
-		a.lock(job, t, client.ErrNotAcquired) // the first run has not returned yet
-		a.wantLog(t, "an earlier run has not returned", 1)
+		a.lock(job, t, client.ErrMissed) // the first run has not returned yet
+		a.wantLog(t, "an earlier run in this process has not returned", 1)
 		wantError(t, "Unlock", l.Unlock(job), client.ErrLockLost)
 		a.wantLog(t, "lost its lock", 1)
 		a.lock(job, t, nil)

@@ -97,7 +97,8 @@ func TestStandbySurvivesSessionLoss(t *testing.T) {
 
 func TestStandbyRejectsLateGrant(t *testing.T) {
 	withStandbys(t, func(t *testing.T, a, b *replica) {
-		a.start(t.Context(), standbyWait, errJobFailed)
+		const retryDelay = atLeast / 10
+		a.start(t.Context(), standbyWait-retryDelay, errJobFailed)
 		standby := b.start(t.Context(), 0, nil)
 		advance(standbyWait - 3*time.Second)
 		b.partition()
@@ -190,5 +191,33 @@ func TestInvalidJobOptions(t *testing.T) {
 		wantError(t, "retry without a minimum hold time", err, client.ErrInvalid)
 		_, err = cron.NewElector(a.client, "e", atLeast, cron.AtMost(time.Hour))
 		wantError(t, "NewElector", err, client.ErrInvalid)
+	})
+}
+
+func TestLockerLogsMissedRun(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, b *replica) {
+		wantError(t, "failed run", <-a.start(t.Context(), 0, errJobFailed), errJobFailed)
+		b.lock(t.Context(), t, client.ErrMissed)
+		b.wantLog(t, "has failed", 1)
+
+		advance(atLeast)
+		a.lock(t.Context(), t, nil)
+		b.lock(t.Context(), t, client.ErrNotAcquired)
+		b.wantLog(t, "level=ERROR", 1)
+		advance(atLeast)
+		a.lock(t.Context(), t, client.ErrMissed)
+		b.lock(t.Context(), t, client.ErrMissed)
+		a.wantLog(t, "level=ERROR", 1)
+		b.wantLog(t, "level=ERROR", 2)
+	})
+}
+
+func TestCanceledTaskIsNoSuccess(t *testing.T) {
+	withStandbys(t, func(t *testing.T, a, _ *replica) {
+		ctx, cancel := context.WithCancel(t.Context())
+		done := a.start(ctx, 2*time.Second, nil)
+		cancel()
+		wantError(t, "task", <-done, nil)
+		a.wantStatus(t, client.JobInterrupted)
 	})
 }

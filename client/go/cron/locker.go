@@ -30,7 +30,8 @@ type Locker[L Lock] struct {
 
 // A run is one execution of a job.
 type run struct {
-	lock *client.Lock
+	lock  *client.Lock
+	start time.Time // time of the call to Locker.Lock
 
 	// lacksOutcome is set if the options need an outcome, and Task has not run.
 	lacksOutcome atomic.Bool
@@ -47,8 +48,8 @@ func (r *run) Unlock(ctx context.Context) error { return r.unlock(ctx) }
 // NewLocker returns a Locker that uses c. The type argument must be gocron.Lock, or [Lock] for use
 // without gocron. The name of each lock is prefix followed by the name of the job.
 //
-// A lock is held for as long as its job runs, and stays unavailable until atLeast after the start
-// of the run, even if the job fails or the process exits. Choose a duration that is more than twice
+// A lock is held for as long as its job runs. No other run starts until atLeast after the start of
+// that run, even if the job fails or the process exits. Choose a duration that is more than twice
 // the clock skew between the replicas, and shorter than the job's interval. If atLeast is 0, the
 // lock only prevents overlapping runs. To use a different duration for one job, pass another Locker
 // to gocron.WithDistributedJobLocker. To repeat a failed run, see [RetryFailed].
@@ -66,6 +67,7 @@ func NewLocker[L Lock](c *client.Client, prefix string, atLeast time.Duration, o
 // Lock acquires the lock for a run of the job with the given name. It waits for a current holder
 // only with [Wait]. The error matches [client.ErrNotAcquired] if the job is running or has run
 // within the minimum hold time, and [client.ErrUnavailable] if the cluster did not respond in time.
+// It matches [client.ErrMissed], and is logged, if that run has failed or is overdue.
 //
 // [client.Client.Shutdown] and [client.Client.Close] wait for the call to Unlock. Until that call,
 // this Locker skips the job even if [AtMost] or a loss has ended the hold, because two runs would
@@ -74,12 +76,12 @@ func NewLocker[L Lock](c *client.Client, prefix string, atLeast time.Duration, o
 // Set the name with gocron.WithName. gocron's default is the name of the task's function, which
 // changes when the code is moved, and is the same for all jobs that share a function.
 func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
-	name := l.prefix + job
-	r := &run{job: ctx.Done()}
+	name, jobCtx := l.prefix+job, ctx
+	r := &run{job: ctx.Done(), start: time.Now()}
 	endWork := sync.OnceFunc(func() { work.FromContext(r.lock.Context()).End() })
 	r.unlock = func(ctx context.Context) error {
 		lacksOutcome := r.lacksOutcome.Swap(false)
-		if lacksOutcome && l.job.retryFailed && r.lock.Err() == nil {
+		if lacksOutcome && l.job.retryFailed && r.lock.Err() == nil && jobCtx.Err() == nil {
 			_ = r.lock.SetResult(client.Result{Outcome: client.OutcomeSucceeded, Message: "no outcome was reported"})
 		}
 		endWork()
@@ -97,12 +99,12 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 			acquire = l.client.Lock
 		}
 		if l.atLeast > 0 {
-			opts = append(opts, client.AtLeast(l.atLeast))
+			opts = append(opts, client.AtLeast(l.atLeast), client.StartedAt(r.start))
 		}
 		// An earlier run may still be executing after it lost its lock. A new run would overlap
 		// with it, and Context could not distinguish the two.
-		if !l.add(name, r) {
-			return fmt.Errorf("cron: acquire %q: %w by an earlier run in this process", name, client.ErrNotAcquired)
+		if err := l.add(name, r); err != nil {
+			return err
 		}
 		lock, err := acquire(ctx, name, opts...)
 		if err != nil {
@@ -120,40 +122,29 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 		r.lacksOutcome.Store(l.job.needsOutcome())
 		lock, _ = any(r).(L) // NewLocker has checked the type
 	case r.lock != nil:
-		if l.job.needsOutcome() {
-			work.Discard(work.FromContext(r.lock.Context()))
-		}
+		work.Discard(work.FromContext(r.lock.Context()))
 		_ = r.Unlock(ctx) // the grant arrived too late; Unlock logs its own error
 	default:
 		l.remove(name, r)
-		l.warnIfStuck(ctx, name)
 	}
 	l.logAdmitError(ctx, name, err)
 	return lock, err
 }
 
-// warnIfStuck logs a warning if a run of the job is still in progress after the loss of its lock.
-func (l *Locker[L]) warnIfStuck(ctx context.Context, name string) {
-	var lock *client.Lock
-	l.mu.Lock()
-	if earlier := l.runs[name]; earlier != nil {
-		lock = earlier.lock
-	}
-	l.mu.Unlock()
-	if lock != nil && errors.Is(lock.Err(), client.ErrLockLost) {
-		l.log.WarnContext(ctx, "lockd: scheduled job skipped; an earlier run has not returned since its lock was lost",
-			"lock", name, "error", lock.Err())
-	}
-}
-
-// add registers r and reports true, unless the name already has a run in progress.
-func (l *Locker[L]) add(name string, r *run) bool {
+// add registers r, unless the name already has a run in progress. That is an ordinary skip only
+// within the earlier run's minimum hold time, or if there is none, and while its lock is not lost.
+func (l *Locker[L]) add(name string, r *run) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.runs[name] == nil {
+	switch earlier := l.runs[name]; {
+	case earlier == nil:
 		l.runs[name] = r
+		return nil
+	case l.atLeast > 0 && r.start.Sub(earlier.start) >= l.atLeast,
+		earlier.lock != nil && errors.Is(earlier.lock.Err(), client.ErrLockLost):
+		return earlierRunError(name)
 	}
-	return l.runs[name] == r
+	return fmt.Errorf("cron: acquire %q: %w by an earlier run in this process", name, client.ErrNotAcquired)
 }
 
 func (l *Locker[L]) remove(name string, r *run) {
@@ -182,7 +173,8 @@ func (l *Locker[L]) Context(ctx context.Context) (context.Context, context.Cance
 
 // Task adapts a job to gocron.NewTask. The job receives the context of [Locker.Context], and the
 // release reports [client.ResultOf] its error. gocron does not pass that error to the Locker, so
-// the runs of other tasks have no outcome.
+// the runs of other tasks have no outcome. A job that returns nil after its context has ended counts
+// as interrupted.
 //
 // The task returns the job's error. After a run that exceeded [AtMost], the error also matches
 // [client.ErrTimeLimit], even if the job returned nil.
@@ -201,7 +193,7 @@ func (l *Locker[L]) Task(job func(context.Context) error) func(context.Context) 
 		err := work.FromContext(lock.Context()).Call(ctx, job)
 		lockErr := lock.Err()
 		result = client.ResultOf(errors.Join(err, lockErr))
-		if work.IsCancellation(ctx, err) {
+		if work.IsCancellation(ctx, err) || (err == nil && ctx.Err() != nil) {
 			result.Outcome = client.OutcomeInterrupted
 		}
 		if errors.Is(lockErr, client.ErrTimeLimit) && !errors.Is(err, client.ErrTimeLimit) {

@@ -13,21 +13,25 @@ import (
 // maxDefaultTimeout is long enough for the cluster to elect a new leader.
 const maxDefaultTimeout = 10 * time.Second
 
-// An Option configures a [Locker] or an [Elector].
+// An Option configures [RunOnce], a [Locker] or an [Elector].
 type Option func(*settings)
 
 // Timeout limits how long a run waits for the cluster to respond. After d, the run fails with
-// [client.ErrUnavailable] and does not start. The default is half of the minimum hold time, up to
-// 10 seconds. With [Wait], the run fails d after the end of the wait time.
+// [client.ErrUnavailable] and does not start.
 //
-// The timeout must be shorter than the minimum hold time. Otherwise a delayed request could succeed
-// after another replica has completed the same run.
+// For [RunOnce], the default is one minute. A standby that is queued waits through any outage. The
+// timeout also limits the report of a success; see [client.ErrNotRecorded].
+//
+// For a Locker or an Elector, the default is half of the minimum hold time, up to 10 seconds. With
+// [Wait], the run fails d after the end of the wait time. The timeout must be shorter than the minimum
+// hold time. Otherwise a delayed request could succeed after another replica has completed the same
+// run.
 func Timeout(d time.Duration) Option { return func(s *settings) { s.timeout = d } }
 
 // Logger sets the logger for failed requests and lost locks. The default is [slog.Default].
 func Logger(l *slog.Logger) Option { return func(s *settings) { s.log = l } }
 
-// settings contains the configuration that Locker and Elector share.
+// settings contains the configuration that RunOnce, Locker and Elector share.
 type settings struct {
 	client  *client.Client
 	atLeast time.Duration // 0 means no minimum hold time
@@ -37,17 +41,23 @@ type settings struct {
 }
 
 func newSettings(c *client.Client, atLeast time.Duration, opts []Option) (settings, error) {
-	//nolint:forbidigo // gocron discards errors, so an outage would otherwise be silent by default
-	s := settings{client: c, atLeast: atLeast, timeout: maxDefaultTimeout, log: slog.Default()}
+	s := settings{client: c, atLeast: atLeast, timeout: maxDefaultTimeout}
 	if atLeast > 0 {
 		s.timeout = min(s.timeout, atLeast/2)
 	}
+	err := s.apply(opts)
+	return s, err
+}
+
+// apply applies opts to the defaults in s, and validates the result.
+func (s *settings) apply(opts []Option) error {
+	s.log = slog.Default() //nolint:forbidigo // gocron discards errors, so an outage would otherwise be silent
 	for _, opt := range opts {
-		opt(&s)
+		opt(s)
 	}
 	var err error
-	switch {
-	case c == nil:
+	switch atLeast := s.atLeast; {
+	case s.client == nil:
 		err = errors.New("client: must not be nil")
 	case s.log == nil:
 		err = errors.New("logger: must not be nil")
@@ -62,7 +72,7 @@ func newSettings(c *client.Client, atLeast time.Duration, opts []Option) (settin
 		err = s.job.validate(atLeast)
 	}
 	if err == nil {
-		return s, nil
+		return nil
 	}
-	return settings{}, fmt.Errorf("cron: %w %w", client.ErrInvalid, err)
+	return fmt.Errorf("cron: %w %w", client.ErrInvalid, err)
 }

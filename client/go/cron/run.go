@@ -52,9 +52,15 @@ func (s *settings) logAdmitError(job context.Context, name string, err error) {
 	if s.job.wait > 0 && errors.Is(err, client.ErrClosed) {
 		return
 	}
-	if err != nil && !errors.Is(err, client.ErrNotAcquired) && job.Err() == nil {
+	isSkip := errors.Is(err, client.ErrNotAcquired) && !errors.Is(err, client.ErrMissed)
+	if err != nil && !isSkip && job.Err() == nil {
 		s.log.ErrorContext(job, "lockd: scheduled job did not start", "lock", name, "error", err)
 	}
+}
+
+// earlierRunError returns the error for a run that would overlap with an overdue one.
+func earlierRunError(name string) error {
+	return fmt.Errorf("cron: acquire %q: %w: an earlier run in this process has not returned", name, client.ErrMissed)
 }
 
 // holdError returns nil if l is still held. Before a run starts, only Close can have released it.

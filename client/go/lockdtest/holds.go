@@ -40,9 +40,9 @@ func (n *Node) Hold(name string, opts ...client.Option) *client.Lock {
 // [client.ErrLockLost] and [client.ErrBroken]. If the code under test has several holds of a shared
 // lock or a semaphore, Lose ends them all. It never ends a hold of [Node.Hold].
 //
-// A minimum hold that a finished job has left ([client.AtLeast], package cron) counts as a hold.
-// Lose ends it without waiting for the next run, so that the test can run the job again. A cron
-// Elector keeps its minimum hold on the name of the election followed by "/runs".
+// If the lock is that of a finished job, Lose instead forgets the job's periods, so that the test can
+// run it again. A minimum hold ([client.AtLeast]) counts as a hold. A cron Elector keeps its minimum
+// hold on the name of the election followed by "/runs".
 //
 // The job must block while it holds the lock, because Lose can miss a hold that ends by itself.
 // Either Lose or the job runs in a new goroutine, or the job calls Lose through a stub. Lose fails
@@ -102,8 +102,11 @@ func (n *Node) breakHolds(name string) (lost bool, err error) {
 	ctx, cancel := n.withTimeout(maxWait)
 	defer cancel()
 	holders, err := n.holdsUnderTest(ctx, name)
-	if len(holders) == 0 {
+	if err != nil {
 		return false, err
+	}
+	if len(holders) == 0 {
+		return n.forgetFinishedJob(ctx, name)
 	}
 	n.settle()
 	// Read the holds again, because a job may have finished and left only a minimum hold.
@@ -134,6 +137,24 @@ func (n *Node) breakHolds(name string) (lost bool, err error) {
 		n.settle()
 	}
 	return lost, nil
+}
+
+// forgetFinishedJob forgets the periods of a job whose lock is not in use, and reports whether there
+// was such a job.
+func (n *Node) forgetFinishedJob(ctx context.Context, name string) (bool, error) {
+	if _, err := n.other.Get(ctx, name); !errors.Is(err, client.ErrNotFound) {
+		return false, err
+	}
+	if err := n.other.ForgetJob(ctx, name); errors.Is(err, client.ErrNotFound) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	// The job's first run may have started in the meantime.
+	if _, err := n.other.Get(ctx, name); !errors.Is(err, client.ErrNotFound) {
+		return false, err
+	}
+	return true, nil
 }
 
 // holdsUnderTest returns the holds and minimum holds that the code under test has received.

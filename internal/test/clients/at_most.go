@@ -69,7 +69,7 @@ func timeLimitStopsWorkFirst(fx *fixture) {
 func timeLimitEndsHungWork(fx *fixture) {
 	d := fx.connect(2 * shortTTL)
 	unlimited := d.call(lock("unlimited"))
-	job := d.enter(atMost(retryFailed(with("job")), shortLimit))
+	job := d.enter(atMost(retriedSoon(with("job")), shortLimit))
 	reentrant := Request{Op: "lock", Names: []string{"a"}, Reentrant: true}
 	outer := d.call(atMost(withLockDelay(reentrant), shortLimit))
 	inner := d.call(withParent(outer, reentrant))

@@ -101,7 +101,8 @@
 // ORIGIN stands for the fields program, account and trace_id. BREAK stands for by, by_account (the
 // operator's authenticated identity) and reason. PREVIOUS stands for previous, previous_outcome
 // (unknown, succeeded, failed or interrupted) and previous_exit_code, which may be absent. JOB
-// stands for retry_failed?, expect_every_ms? and at_most_ms?, whose values may be invalid.
+// stands for every?, attempts?, retry_failed?, expect_every_ms? and at_most_ms?, whose values may be
+// invalid.
 //
 // Lock requests from one driver compete with each other like requests from different clients. The
 // exception is a reentrant request for a lock that its parent, or an earlier ancestor, holds.
@@ -112,10 +113,10 @@
 // The "error" field is one of not-acquired (the lock was not granted within wait_ms), cancelled,
 // wrong-kind, invalid, not-held (also used for a lease that has ended), already-held, unsupported,
 // lost, broken, unauthenticated, forbidden, closed, unavailable or deadline (the caller's). Other
-// errors may use any other string. With not-acquired, "identity" is the holder that the error names.
-// Two errors take precedence over their general forms: skipped over not-acquired, and time-limit
-// over lost. The "kind" field has the error's class, if it has one: busy, lost, unavailable or
-// invalid.
+// errors may use any other string. Three errors take precedence over their general forms: skipped and
+// missed over not-acquired, and time-limit over lost. With not-acquired and missed, "identity" is the
+// holder that the error names. The "kind" field has the error's class, if it has one: busy, lost,
+// unavailable or invalid.
 //
 // # Events
 //

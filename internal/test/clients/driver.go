@@ -25,7 +25,7 @@ const (
 
 // errorClasses has the errors whose class is always the same. Every response is checked against it.
 var errorClasses = map[string]string{
-	"not-acquired": "busy", "skipped": "busy",
+	"not-acquired": "busy", "skipped": "busy", "missed": "busy",
 	"lost": "lost", "broken": "lost", "time-limit": "lost", "not-held": "lost",
 	"unavailable": "unavailable", "closed": "unavailable",
 	"invalid": "invalid", "wrong-kind": "invalid", "already-held": "invalid", "unsupported": "invalid",

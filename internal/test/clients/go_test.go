@@ -111,6 +111,8 @@ func write(r clients.Request, resp clients.Response, err error) {
 		resp.Error = "cancelled"
 	} else if errors.Is(err, client.ErrSkipped) {
 		resp.Error = "skipped"
+	} else if errors.Is(err, client.ErrMissed) {
+		resp.Error = "missed"
 	} else if errors.Is(err, client.ErrTimeLimit) {
 		resp.Error = "time-limit"
 	} else if errors.Is(err, client.ErrAlreadyHeld) {
@@ -201,6 +203,12 @@ func (d *goDriver) options(r clients.Request) []client.Option {
 	}
 	if r.AtLeastMillis > 0 {
 		opts = append(opts, client.AtLeast(millis(r.AtLeastMillis)))
+	}
+	if r.Every != "" {
+		opts = append(opts, client.Every(r.Every))
+	}
+	if r.Attempts != 0 {
+		opts = append(opts, client.Attempts(r.Attempts))
 	}
 	if r.RetryFailed {
 		opts = append(opts, client.RetryFailed())

@@ -44,9 +44,11 @@ type Request struct {
 	Prepare          bool  `json:"prepare,omitempty"`
 	Waiter           int   `json:"waiter,omitempty"`
 
-	RetryFailed       bool  `json:"retry_failed,omitempty"`
-	ExpectEveryMillis int64 `json:"expect_every_ms,omitempty"`
-	AtMostMillis      int64 `json:"at_most_ms,omitempty"`
+	Every             string `json:"every,omitempty"`
+	Attempts          int    `json:"attempts,omitempty"`
+	RetryFailed       bool   `json:"retry_failed,omitempty"`
+	ExpectEveryMillis int64  `json:"expect_every_ms,omitempty"`
+	AtMostMillis      int64  `json:"at_most_ms,omitempty"`
 
 	By          string `json:"by,omitempty"`
 	Reason      string `json:"reason,omitempty"`

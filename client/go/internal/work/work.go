@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 )
 
 // A Counter counts running functions. Unlike with a sync.WaitGroup, a wait can be canceled, and
@@ -70,6 +71,10 @@ type Hold interface {
 
 	// IsDraining reports whether the client is shutting down.
 	IsDraining() bool
+
+	// LimitReport sets how long WithLock tries to record the success of a run with a schedule. Only
+	// the function of WithLock may call it.
+	LimitReport(d time.Duration)
 }
 
 // Pending returns a channel that is closed when no function is running, or nil if none is running
