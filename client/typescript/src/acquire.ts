@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { type Deferred, deferred, ignore, onAnyAbort, type Scope, type Signal } from "./abort.js";
-import type { Attempt, Context } from "./context.js";
+import type { Attempt, CallTimeout, Context } from "./context.js";
 import { inheritedDeadlines } from "./deadlines.js";
 import type { Duration } from "./duration.js";
 import { abortError, deadlineError, type ErrorKind, hasCode, LockdError, messageOf, wireError } from "./errors.js";
@@ -15,6 +15,7 @@ import { Nesting } from "./nesting.js";
 import { jobOptionList } from "./option-list.js";
 import { OVERLOAD_MESSAGE } from "./pacer.js";
 import { callLater, startTimer, stopTimer } from "./real-time.js";
+import { ScheduledRun } from "./scheduled-run.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
 import { TimeLimit } from "./time-limit.js";
@@ -234,7 +235,12 @@ export class Acquisition {
     const { signal, deadline, parent, reentrant } = this.#options;
     if (context.pendingAcquisitions >= MAX_PENDING)
       throw new LockdError("unavailable", `${OVERLOAD_MESSAGE} (${MAX_PENDING} requests are pending)`);
-    using scope = context.scope(signal, this.#params.wait, (reason) => abortError(reason, this.#timeoutKind));
+    using scope = context.scope(
+      signal,
+      this.#params.wait,
+      (reason) => abortError(reason, this.#timeoutKind),
+      this.#timeout,
+    );
     const nesting = this.#nesting;
     const limits = [deadline, parent?.signal, ...inheritedDeadlines()].filter((limit) => limit !== undefined);
     using _ = limits[0] && onAnyAbort(limits, (reason) => scope.abort(this.#deadlineError(reason)));
@@ -255,7 +261,7 @@ export class Acquisition {
         if (draining.aborted) await this.#abortUnlessNested(scope);
         hold = await untilWoken();
       }
-      if (hold instanceof BaseHold) hold.setRequest(this.#params, nesting.ancestors, this.#options);
+      if (hold instanceof BaseHold) this.#describeRequest(hold);
       // A very short lease may have expired on arrival. The caller receives it nevertheless.
       const mustBeHeld = hold instanceof SessionLock || hold.held;
       this.#span?.granted(hold);
@@ -281,6 +287,18 @@ export class Acquisition {
       stopTimer(this.#inspectionTimer);
       stopTimer(this.#warningTimer);
     }
+  }
+
+  #describeRequest(hold: BaseHold): void {
+    const { job } = this.#params;
+    hold.setRequest(this.#params, this.#nesting.ancestors, this.#options);
+    if (job?.isRun) hold.markRun(job.every ? new ScheduledRun(this.#context, hold, job) : undefined);
+  }
+
+  /** The timeout of `runOnce`. A standby outlasts it, because the node ends the wait after an outage. */
+  get #timeout(): CallTimeout | undefined {
+    const duration = this.#params.job?.timeout;
+    return duration ? { duration, mayWait: () => this.#queuedIn !== undefined } : undefined;
   }
 
   get #timeoutKind(): ErrorKind {
@@ -359,8 +377,8 @@ export class Acquisition {
 
   #send(session: Session, request: Request, signal: Signal): Promise<Fields> {
     const { owner, noWait, withhold, onSend, leaseId = NO_ID, leaseTTL = 0 } = request;
-    const { mode, slots, count, priority, value, lockDelay, minHold, wait, retryFailed, expectEvery } = this.#params;
-    const options = retryFailed || expectEvery ? jobOptionList(retryFailed, expectEvery) : null;
+    const { mode, slots, count, priority, value, lockDelay, minHold, wait, job } = this.#params;
+    const options = job ? jobOptionList(job) : null;
     const { reentrant, parent } = this.#options;
     const trace = this.#span?.trace;
     // A hold without metadata inherits the metadata of its session.
@@ -380,7 +398,7 @@ export class Acquisition {
       priority,
       count,
       parent?.token ?? 0,
-      retryFailed ? this.#remaining(minHold) : nanoseconds(minHold),
+      nanoseconds(minHold),
       options,
     ];
     const type = options ? Type.AcquireWithOptions : minHold ? Type.AcquireWithMinHold : Type.Acquire;
@@ -404,12 +422,8 @@ export class Acquisition {
   #remainingWait(): number | bigint {
     if (this.#params.wait === Infinity) return FOREVER;
     if (this.#params.wait === 0) return 0;
-    return this.#remaining(this.#params.wait);
-  }
-
-  /** Returns the nanoseconds left of a time that started with the call. 0 would disable its option. */
-  #remaining(milliseconds: number): number {
-    return Math.max(nanoseconds(this.#startTime + milliseconds - this.#context.clock.now()), 1);
+    // 0 would turn the request into a try.
+    return Math.max(nanoseconds(this.#startTime + this.#params.wait - this.#context.clock.now()), 1);
   }
 
   /** Runs the `prepare` callback. A failure does not affect the request. */

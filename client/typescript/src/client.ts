@@ -6,7 +6,8 @@ import type { ClientOptions } from "./config.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { type CampaignOptions, campaign, lead, leaders } from "./election.js";
-import { hasCode, LockLostError } from "./errors.js";
+import { hasCode, LockLostError, MissedError } from "./errors.js";
+import { keepJobCall } from "./job-options.js";
 import {
   type Lease,
   parseRef,
@@ -103,11 +104,14 @@ export class Client implements AsyncDisposable {
    * fencing token.
    */
   async lock(names: string | readonly string[], options?: LockOptions, ...extra: never[]): Promise<Lock> {
-    const checked = checkOptions(signatures.LOCK, options, extra);
+    const checked = keepJobCall(options, checkOptions(signatures.LOCK, options, extra));
     return await new Acquisition(this.#context, names, checked).lock();
   }
 
-  /** Acquires a lock if it is free now or within `wait`. Otherwise, returns undefined. */
+  /**
+   * Acquires a lock if it is free now or within `wait`. Otherwise, returns undefined. The run of a
+   * job can also reject with a MissedError.
+   */
   async tryLock(
     names: string | readonly string[],
     options?: LockOptions,
@@ -117,7 +121,7 @@ export class Client implements AsyncDisposable {
     try {
       return await this.lock(names, { ...checked, wait: checked.wait ?? 0 });
     } catch (error) {
-      if (hasCode(error, "not-acquired")) return undefined;
+      if (hasCode(error, "not-acquired") && !(error instanceof MissedError)) return undefined;
       throw error;
     }
   }
@@ -141,7 +145,7 @@ export class Client implements AsyncDisposable {
     ...extra: never[]
   ): Promise<T> {
     checkWork(signatures.WITH_LOCK, work);
-    const checked = checkOptions(signatures.WITH_LOCK, options, extra);
+    const checked = keepJobCall(options, checkOptions(signatures.WITH_LOCK, options, extra));
     const lock = await (this.lock === originalLock
       ? new Acquisition(this.#context, names, checked, { isBlock: true }).lock()
       : this.lock(names, checked));

@@ -21,6 +21,14 @@ export interface CallOptions {
 
 export type Attempt<T> = (session: Session, signal: Signal) => Promise<T>;
 
+/** Determines how long a call waits for the cluster. */
+export interface CallTimeout {
+  /** The time in milliseconds. */
+  duration: number;
+  /** Reports whether the call's wait is added to that time. */
+  mayWait(): boolean;
+}
+
 /** The state that a client shares with its locks, leases and watches. */
 export class Context {
   readonly config: Config;
@@ -31,6 +39,7 @@ export class Context {
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly lifecycle: Lifecycle;
+  readonly defaultTimeout: CallTimeout;
   /** The number of acquisitions whose callers are waiting. */
   pendingAcquisitions = 0;
   readonly #closing = new Scope();
@@ -45,6 +54,12 @@ export class Context {
     this.dialer = new Dialer(config, this.closing);
     this.transport = new Transport(this.dialer, this.clock, config);
     this.lifecycle = new Lifecycle(this.closing, this.transport, config);
+    this.defaultTimeout = {
+      get duration() {
+        return config.timeout;
+      },
+      mayWait: () => this.dialer.everConnected,
+    };
   }
 
   /** Aborts when the client starts closing. */
@@ -105,16 +120,21 @@ export class Context {
 
   /**
    * Returns a scope that aborts when the signal aborts, the client closes or the timeout expires.
-   * If the client has ever connected to a node, `wait` is added to the timeout.
+   * By default, `wait` is added to the timeout if the client has ever connected to a node.
    */
-  scope(signal: Signal | undefined, wait = 0, toError: (reason: unknown) => unknown = abortError): Scope {
-    return this.limit(new Scope(signal, this.closing, toError), wait);
+  scope(
+    signal: Signal | undefined,
+    wait = 0,
+    toError: (reason: unknown) => unknown = abortError,
+    timeout?: CallTimeout,
+  ): Scope {
+    return this.limit(new Scope(signal, this.closing, toError), wait, timeout);
   }
 
   /** Makes the scope abort when the timeout of a call expires. */
-  limit(scope: Scope, wait = 0): Scope {
+  limit(scope: Scope, wait = 0, timeout: CallTimeout = this.defaultTimeout): Scope {
     const timeOut = () => scope.abort(this.unavailable());
-    scope.after(this.config.timeout, () => scope.after(this.dialer.everConnected ? wait : 0, timeOut));
+    scope.after(timeout.duration, () => scope.after(timeout.mayWait() ? wait : 0, timeOut));
     return scope;
   }
 

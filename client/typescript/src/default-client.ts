@@ -1,7 +1,7 @@
 // The client that runOnce uses if it is given none. It is created for every run, while the process
 // may hold other locks, so creating it must not block the event loop.
 
-import { abortable } from "./abort.js";
+import { abortable, type Signal } from "./abort.js";
 import { Client } from "./client.js";
 import { LockdError } from "./errors.js";
 import { EnvFiles } from "./setting-file.js";
@@ -15,7 +15,7 @@ let shared: { client: Client; users: number } | undefined;
 let kept: EnvFiles | undefined;
 
 /** Returns the default client. Its last user closes it, so that the process can exit. */
-export async function borrowDefaultClient(timeout: AbortSignal): Promise<Borrowed> {
+export async function borrowDefaultClient(timeout: Signal): Promise<Borrowed> {
   try {
     return borrow();
   } catch {

@@ -87,9 +87,18 @@ export class TimeLimitError extends LockLostError {
   override name = "TimeLimitError";
 }
 
-/** Another holder has completed the work of a request with `retryFailed`. */
+/** The job has already succeeded in this period. */
 export class SkippedError extends LockdError {
   override name = "SkippedError";
+
+  constructor(message: string, options?: ErrorOptions & { holder?: string }) {
+    super("not-acquired", message, options);
+  }
+}
+
+/** The job has not succeeded in this period, and this call cannot run it. The message has the cause. */
+export class MissedError extends LockdError {
+  override name = "MissedError";
 
   constructor(message: string, options?: ErrorOptions & { holder?: string }) {
     super("not-acquired", message, options);
@@ -142,6 +151,12 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   22: ["deadlock", "the request would wait for its own parent"],
   23: ["broken", "an operator broke the lease"],
   27: ["not-acquired", "skipped: another run has succeeded"],
+  28: ["not-acquired", "the job has failed in this period, and this request cannot retry it"],
+  29: ["not-acquired", "the job is blocked by other work, or by the run of another period"],
+  30: ["not-acquired", "the run of this period is still in progress"],
+  31: ["not-acquired", "the period has ended without a success, or this host's clock is behind"],
+  32: ["not-acquired", "the period has not begun, so this host's clock is ahead of the node's"],
+  33: ["not-acquired", "the job table is full (remove unused jobs with lockd jobs forget)"],
   100: ["invalid", "the request is malformed"],
   101: ["unsupported", "the node does not support this request"],
   102: ["invalid", "the request or its response is too large"],
@@ -163,6 +178,8 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
 export function wireError(wireCode: number, text = "", holder = ""): LockdError {
   const [code, defaultMessage] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
   if (wireCode === Code.Skipped) return new SkippedError(text || defaultMessage, { holder });
+  if (wireCode >= Code.RunFailed && wireCode <= Code.JobTableFull)
+    return new MissedError(text || defaultMessage, { holder });
   return new LockdError(code, text || defaultMessage, { holder });
 }
 

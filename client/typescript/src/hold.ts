@@ -7,6 +7,7 @@ import { abortError, hasCode, LockdError, messageOf } from "./errors.js";
 import { checkOptions } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { checkResult, type Result, type ResultOptions, SET_RESULT } from "./result.js";
+import type { ScheduledRun } from "./scheduled-run.js";
 import type { EndReason, Grant, Mode } from "./views.js";
 import { warn } from "./warnings.js";
 
@@ -70,7 +71,7 @@ export interface Hold extends AsyncDisposable {
    *
    * Without a `signal` of its own, the call waits for the cluster until the `deadline` of the
    * acquisition or of a calling block passes, but for at least 100 ms. It then resolves, and the
-   * release continues in the background.
+   * release continues in the background. With `every`, it rejects unless a success is recorded.
    */
   release(options?: CallOptions & ResultOptions): Promise<void>;
   /**
@@ -116,6 +117,11 @@ export abstract class BaseHold implements Hold {
   #claim: Claim | undefined;
   #endReason: LockdError | undefined;
   #result: Result | undefined;
+  /** Whether the hold is a run of a job, whose success completes a period. */
+  #isRun = false;
+  #scheduledRun: ScheduledRun | undefined;
+  /** The reason for which the success of a run was replaced by an interruption. */
+  #successRefusal: unknown;
   #notified = false;
   #timer: NodeJS.Timeout | undefined;
 
@@ -166,6 +172,22 @@ export abstract class BaseHold implements Hold {
     this.#signal = signal;
     this.#deadline = deadline;
     if (deadline && !this.#endReason) this.#onDeadline = onAbort(deadline, () => this.interrupt(deadline.reason));
+  }
+
+  /** Makes the hold a run of a job. `scheduled` is undefined if the job has no schedule. */
+  markRun(scheduled: ScheduledRun | undefined): void {
+    this.#isRun = true;
+    this.#scheduledRun = scheduled;
+  }
+
+  /** The run whose success the release must record, if there is one. */
+  protected get succeededRun(): ScheduledRun | undefined {
+    return this.#scheduledRun && this.result?.outcome === "succeeded" ? this.#scheduledRun : undefined;
+  }
+
+  /** Returns the reason with which the work was signaled to stop, or undefined if it may continue. */
+  protected stopReason(): unknown {
+    return this.#controller?.signal.aborted ? this.#controller.signal.reason : this.endReason();
   }
 
   /** Whether a block is running under the hold. */
@@ -233,7 +255,24 @@ export abstract class BaseHold implements Hold {
   }
 
   setResult(result: Result, ...extra: never[]): void {
-    this.#result = checkResult(checkOptions(SET_RESULT, result, extra));
+    const checked = checkResult(checkOptions(SET_RESULT, result, extra));
+    if (this.#scheduledRun && hasCode(this.endReason(), "released")) return;
+    const hadSucceeded = this.#result?.outcome === "succeeded";
+    this.#result = checked;
+    this.#successRefusal = undefined;
+    if (this.#scheduledRun && !hadSucceeded) this.#refuseLateSuccess();
+  }
+
+  /** Work that was signaled to stop may have returned early, so it cannot complete a period. */
+  #refuseLateSuccess(): void {
+    if (this.#result?.outcome !== "succeeded") return;
+    this.#successRefusal = this.stopReason();
+    if (this.#successRefusal !== undefined) this.#result = { ...this.#result, outcome: "interrupted" };
+  }
+
+  /** Throws the reason for which a run that claimed a success counts as interrupted. */
+  protected throwIfSuccessRefused(): void {
+    if (this.#successRefusal !== undefined) throw this.#successRefusal;
   }
 
   /** The result that the release reports. */
@@ -247,8 +286,10 @@ export abstract class BaseHold implements Hold {
    */
   endWork(result: Result | undefined): void {
     const isClosed = !this.held && hasCode(this.#endReason, "closed");
+    if (this.#isRun && hasCode(this.#endReason, "released")) return;
     this.#result ??= isClosed ? { ...result, outcome: "interrupted" } : result;
     if (this.isLost) this.#result = { ...this.#result, outcome: "interrupted" };
+    if (this.#isRun) this.#refuseLateSuccess();
   }
 
   /**
@@ -256,6 +297,8 @@ export abstract class BaseHold implements Hold {
    * not set, closing the client ends the wait.
    */
   protected awaitRelease(sent: Promise<void>, signal: AbortSignal | undefined, survivesClose = false): Promise<void> {
+    const run = this.succeededRun;
+    if (run) return this.#awaitRecord(run, sent, signal);
     const confirmed = this.#awaitConfirmation(sent, signal, survivesClose);
     return this.isLost ? confirmed.catch(ignore).then(() => Promise.reject(this.#endReason)) : confirmed;
   }
@@ -269,11 +312,22 @@ export abstract class BaseHold implements Hold {
     void context.background(sent);
     using scope = survivesClose ? context.limit(new Scope(signal, undefined, abortError)) : context.scope(signal);
     if (scope.aborted) await context.lifecycle.refuse(scope.reason);
+    await this.#awaitUntilDeadline(sent, scope, signal);
+  }
+
+  /** Waits for `ScheduledRun.record`, which has its own timeout. */
+  async #awaitRecord(run: ScheduledRun, recorded: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+    using scope = new Scope(signal, undefined, abortError);
+    await this.#awaitUntilDeadline(this.#context.background(recorded), scope, signal);
+    if (!run.isRecorded) throw run.unrecordedError(new Error("the call ended before the cluster responded"));
+  }
+
+  #awaitUntilDeadline(sent: Promise<void>, scope: Scope, signal: AbortSignal | undefined): Promise<void> {
     const limits = signal
       ? inheritedDeadlines()
       : [...inheritedDeadlines(), ...(this.isInBlock ? this.limits : this.deadlines)];
-    if (limits.length === 0) return await abortable(sent, scope);
-    await context.releases.awaitUntil(sent, scope, limits, (error) => this.warnIfUnconfirmed(error));
+    if (limits.length === 0) return abortable(sent, scope);
+    return this.#context.releases.awaitUntil(sent, scope, limits, (error) => this.warnIfUnconfirmed(error));
   }
 
   /** Releases the hold and ignores errors, which would mask an error thrown by the block. */
@@ -283,8 +337,12 @@ export abstract class BaseHold implements Hold {
 
   /** Reports the error of a release that the application does not receive. */
   protected warnIfUnconfirmed(error: unknown): void {
+    if (this.succeededRun) {
+      warn("LOCKD_RELEASE_FAILED", messageOf(error));
+      return;
+    }
     // Closing the client ends the call, but the release continues.
-    if (this.isLost || hasCode(error, "closed", "not-held")) return;
+    if (this.isLost || hasCode(error, "closed", "not-held") || error === this.#successRefusal) return;
     const message = `the release of ${this.name} was not confirmed, so the lock may stay held until it expires`;
     warn("LOCKD_RELEASE_FAILED", `${message}: ${messageOf(error)}`);
   }

@@ -15,6 +15,7 @@ export {
   LockBrokenError,
   LockdError,
   LockLostError,
+  MissedError,
   SkippedError,
   TimeLimitError,
   YieldedError,

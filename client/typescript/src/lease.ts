@@ -138,7 +138,10 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
     // A delayed release cannot have the option lost, so it would skip the lock-delay.
     if (this.isLost && delay > 0 && this.lockDelay !== 0) this.throwIfEnded();
     const released = this.#released ?? releaseLease(this.context, this.#ref, delay, this.result, this.isLost);
-    await this.awaitRelease(released, signal);
+    // A repeated release cannot distinguish its own effect from an expiry.
+    const recorded = this.succeededRun?.record(released.then(() => !this.#expired));
+    await this.awaitRelease(recorded ?? released, signal);
+    if (result) this.throwIfSuccessRefused();
   }
 
   /** Releases the lease, unless that would turn a failed delayed release into an immediate one. */

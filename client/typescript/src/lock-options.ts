@@ -1,20 +1,19 @@
 import type { CallOptions } from "./context.js";
 import type { Duration } from "./duration.js";
 import type { Claim, Hold, Names } from "./hold.js";
+import { type JobOptions, type JobParams, resolveJobParams } from "./job-options.js";
 import { checkBytes, checkDuration, checkInteger, checkName, DAY, invalid } from "./validate.js";
 
 const MAX_NAMES = 64;
 const MAX_SLOTS = 1 << 20;
 const MAX_PRIORITY = 100;
 const MAX_MIN_HOLD = 30 * DAY;
-const MIN_JOB_INTERVAL = 1000;
-const MAX_JOB_INTERVAL = 366 * DAY;
 
 /**
  * Options for acquiring a lock. `signal` aborts the wait for the grant, and shortens the wait for the
  * release. It has no effect on the work.
  */
-export interface LockOptions extends CallOptions {
+export interface LockOptions extends CallOptions, JobOptions {
   /**
    * Limits the wait, the work and the release, as in `AbortSignal.timeout(2000)`. It aborts the signal
    * of the hold, which lasts until it is released. It also limits the calls that a block awaits.
@@ -40,16 +39,6 @@ export interface LockOptions extends CallOptions {
    */
   atLeast?: Duration | undefined;
   /**
-   * Makes `atLeast` apply only after the outcome `succeeded`, so that a failed run can be repeated.
-   * `withLock` reports that outcome, and other holders must pass it to `release` or `setResult`.
-   * The minimum hold time counts from the call instead of the grant.
-   *
-   * A waiting request is granted if the holder fails or dies, and rejects with a SkippedError once
-   * the holder has succeeded. A success that could not be reported is run again, so the work must
-   * tolerate a repeat. The option requires `atLeast` and one exclusive lock.
-   */
-  retryFailed?: boolean | undefined;
-  /**
    * The time limit of the hold, from the grant or the last call of `progress`. At the limit, the
    * signal of the lock aborts with a TimeLimitError. The client releases the lock as interrupted,
    * with its lock-delay, when the work has stopped. It waits at most 5 seconds or a third of the
@@ -57,11 +46,6 @@ export interface LockOptions extends CallOptions {
    * set one.
    */
   atMost?: Duration | undefined;
-  /**
-   * Makes the lock a job that should succeed once in each interval, from 1 second to 366 days.
-   * `lockd jobs` reports the job if it is overdue.
-   */
-  expectEvery?: Duration | undefined;
   /**
    * The enclosing hold. Setting it enables deadlock detection, and aborts the wait if the parent
    * ends.
@@ -104,18 +88,15 @@ export interface LockParams extends Claim {
   wait: number;
   lockDelay: number;
   minHold: number;
-  retryFailed: boolean;
   /** 0 means no limit. */
   atMost: number;
-  expectEvery: number;
+  /** It is undefined for an ordinary request. */
+  job: JobParams | undefined;
 }
 
 export function resolveLockParams(options: LockOptions, nameCount = 1): LockParams {
-  const { wait = Infinity, lockDelay = 0, priority = 0, atLeast, shared, slots, count, value } = options;
-  const { retryFailed = false, atMost, expectEvery } = options;
-  if (retryFailed && atLeast === undefined) throw invalid("retryFailed", retryFailed, "a positive atLeast as well");
-  if (retryFailed && (shared || slots || nameCount > 1))
-    throw invalid("retryFailed", retryFailed, "one exclusive lock");
+  const { wait = Infinity, lockDelay = 0, priority = 0, atLeast, shared, slots, count, value, atMost } = options;
+  const job = resolveJobParams(options, !shared && !slots && nameCount === 1);
   if (options.reentrant && (slots || nameCount > 1)) throw invalid("reentrant", true, "one lock without slots");
   if (slots && shared) throw invalid("shared", shared, "either shared or slots");
   if (count !== undefined && slots === undefined) throw invalid("count", count, "slots to be set as well");
@@ -128,10 +109,8 @@ export function resolveLockParams(options: LockOptions, nameCount = 1): LockPara
     wait: wait === Infinity ? wait : checkDuration("wait", wait),
     lockDelay: checkDuration("lockDelay", lockDelay),
     minHold: atLeast === undefined ? 0 : checkDuration("atLeast", atLeast, 1, MAX_MIN_HOLD),
-    retryFailed,
     atMost: atMost === undefined ? 0 : checkDuration("atMost", atMost, 1),
-    expectEvery:
-      expectEvery === undefined ? 0 : checkDuration("expectEvery", expectEvery, MIN_JOB_INTERVAL, MAX_JOB_INTERVAL),
+    job,
   };
 }
 

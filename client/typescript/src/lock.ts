@@ -194,7 +194,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
 
   /**
    * Records the result of the block and releases the lock. It returns the loss or the close that
-   * ended the hold first, if there was one, and never rejects.
+   * ended the hold first, or the error of a success that was not recorded. It never rejects.
    */
   async endBlock(result: Result | undefined): Promise<LockdError | undefined> {
     this.endWork(result);
@@ -208,6 +208,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
       await released;
     } catch (error) {
       if (this.#overLimit) return this.endReason();
+      if (this.succeededRun && error instanceof LockdError) return error;
       // The lock was revoked, and the notification has not arrived yet.
       if (!reason && hasCode(error, "not-held"))
         return new LockLostError(`${this.name} was lost before it was released`);
@@ -236,6 +237,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     }
     const reason = await this.endBlock({ outcome: "succeeded" });
     if (reason) throw reason;
+    this.throwIfSuccessRefused();
     return value;
   }
 
@@ -245,9 +247,11 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     if (result) this.setResult(result);
     if (this.held) this.end(RELEASED);
     else if (!this.#released && !hasCode(this.endReason(), "released")) this.#inBackground = false;
+    if (this.succeededRun) this.#inBackground = false;
     this.#released ??= this.#inBackground ? this.#releaseInBackground() : this.#releaseInOrder();
     this.#updateOpenLocks();
     await (this.#inBackground ? this.#released : this.awaitRelease(this.#released, signal, !this.#isInBlock));
+    if (result) this.throwIfSuccessRefused();
   }
 
   /** Sends the release at once, but settles only after the earlier background releases. */
@@ -332,6 +336,11 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     return this.#reportedBreak;
   }
 
+  /** A break with a grace period signals only the work that has read `breaking`. */
+  protected override stopReason(): unknown {
+    return super.stopReason() ?? (this.#breaking && this.#reportBreak());
+  }
+
   protected override get validUntil(): number {
     return Math.min(
       this.#session.validUntil,
@@ -362,18 +371,18 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   }
 
   async #sendRelease(result: Result | undefined): Promise<void> {
+    const run = this.succeededRun;
     const mustPrecedeClose = this.#isUnused || result || this.#inBackground || this.#session.isClosing;
     using _ = mustPrecedeClose ? this.#session.reports.track() : undefined;
     try {
       const options = this.#isUnused ? UNUSED : releaseOptionList(result, this.#span?.trace);
       const { limit } = this.#owner;
-      checkOutcome(
-        await (limit ? this.#releaseLimited(limit, options) : this.#command(Type.Release, [options])),
-        this.name,
-      );
+      const outcome = limit ? this.#releaseLimited(limit, options) : this.#command(Type.Release, [options]);
+      if (run) await run.record(outcome.then((fields) => fields.number(0) === Code.OK));
+      else checkOutcome(await outcome, this.name);
     } catch (error) {
       // A caller that waits needs no error if the lock ends with its session.
-      if (this.#session.check() || this.#inBackground) throw error;
+      if (this.#session.check() || this.#inBackground || run) throw error;
       this.warnIfUnconfirmed(error);
     } finally {
       this.#isReleaseFinished = true;

@@ -1,5 +1,6 @@
 // The option list of Acquire, Release, ReleaseLease and Close. See "Options" in client/README.md.
 
+import type { JobParams } from "./job-options.js";
 import type { Value } from "./msgpack.js";
 import { OUTCOMES, type Result } from "./result.js";
 
@@ -12,6 +13,10 @@ const Tag = {
   Unused: 6,
   RetryFailed: 7,
   ExpectEvery: 8,
+  StartedAt: 10,
+  Every: 11,
+  Attempts: 12,
+  Completed: 13,
 } as const;
 
 /** The options of a request that ends a hold or a session as expired. */
@@ -30,12 +35,24 @@ export function releaseOptionList(result: Result | undefined, holdSpan?: Buffer)
   return list;
 }
 
-/** Returns the options of an Acquire. They change the grant, so they are not droppable. */
-export function jobOptionList(retryFailed: boolean, expectEvery: number): Value[] {
+/** Returns the options of an Acquire. A cluster without periods may drop only the start time. */
+export function jobOptionList({ retryFailed, expectEvery, startedAt, every, attempts }: JobParams): Value[] {
   const list: Value[] = [];
-  if (retryFailed) list.push([Tag.RetryFailed, 1, null, false]);
-  if (expectEvery) list.push([Tag.ExpectEvery, Math.round(expectEvery), null, false]);
+  if (retryFailed) list.push(required(Tag.RetryFailed, 1));
+  if (expectEvery) list.push(required(Tag.ExpectEvery, Math.round(expectEvery)));
+  if (startedAt) list.push(option(Tag.StartedAt, startedAt));
+  if (every) list.push(required(Tag.Every, 0, Buffer.from(every)));
+  if (attempts) list.push(required(Tag.Attempts, attempts));
   return list;
+}
+
+/** Returns the options of an Acquire that only records the success of the run with the token. */
+export function completedOptionList(job: JobParams, token: number): Value[] {
+  return [...jobOptionList(job), required(Tag.Completed, token)];
+}
+
+function required(tag: number, number: number, data: Buffer | null = null): Value {
+  return [tag, number, data, false];
 }
 
 /** Returns a droppable option, as the protocol recommends for a request that frees a lock. */

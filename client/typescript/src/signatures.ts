@@ -34,6 +34,7 @@ const REQUEST_HINTS: Hint[] = [
 ];
 
 const ACQUIRE_HINTS: Hint[] = [
+  { keys: /^(cron|schedule|interval|period)/, advice: "use every" },
   { keys: /timeout|wait|block|retr(y|ies)|attempts/, advice: "use wait to limit the wait, or tryLock" },
   { keys: /^(mode|exclusive|read|readonly|write)$/, advice: "use shared for a reader, and omit it for a writer" },
   { keys: /^(limit|permits|capacity|concurrency|weight|slotcount)$/, advice: "use slots and count" },
@@ -60,6 +61,8 @@ const ACQUIRE_RULES = {
   shared: boolean,
   slots: unchecked,
   count: unchecked,
+  every: unchecked,
+  attempts: unchecked,
   expectEvery: unchecked,
   parent: ofType("a lock or a lease", (value) => "token" in Object(value)),
 };

@@ -3,7 +3,7 @@
 
 import type { Scope, Signal } from "./abort.js";
 import { type ClientOptions, DEFAULT_ENDPOINT, resolveConfig, splitAddresses } from "./config.js";
-import { type Attempt, Context } from "./context.js";
+import { type Attempt, type CallTimeout, Context } from "./context.js";
 import { env } from "./environment.js";
 import { LockBrokenError, LockdError, LockLostError } from "./errors.js";
 import { BaseHold } from "./hold.js";
@@ -89,8 +89,8 @@ function forTestNode(options: ClientOptions, endpoint: string): ClientOptions {
 /** A context whose holds and calls a test can end before their deadlines. */
 export class TestContext extends Context {
   readonly #holds = new Map<BaseHold, Session>();
-  /** The scope of each call, and the time until which the call may wait for a lock. */
-  readonly #calls = new Map<Scope, number>();
+  /** The scope of each call, and whether the call may still wait for a lock. */
+  readonly #calls = new Map<Scope, () => boolean>();
 
   override async withSession<T>(attempt: Attempt<T>, signal: Signal): Promise<T> {
     return await super.withSession(async (session, signal) => {
@@ -100,9 +100,10 @@ export class TestContext extends Context {
     }, signal);
   }
 
-  override limit(scope: Scope, wait = 0): Scope {
-    this.#calls.set(scope, this.clock.now() + wait);
-    return super.limit(scope, wait);
+  override limit(scope: Scope, wait = 0, timeout: CallTimeout = this.defaultTimeout): Scope {
+    const waitsUntil = this.clock.now() + wait;
+    this.#calls.set(scope, () => timeout.mayWait() && this.clock.now() < waitsUntil);
+    return super.limit(scope, wait, timeout);
   }
 
   /** The names that this context has held. */
@@ -134,8 +135,8 @@ export class TestContext extends Context {
   /** Ends the calls that only their timeout keeps pending in an outage, including `close`. */
   timeOut(): void {
     if (this.closing.aborted) this.transport.close(this.closing.reason);
-    for (const [scope, waitsUntil] of [...this.#calls]) {
-      if (this.dialer.everConnected && this.clock.now() < waitsUntil) continue;
+    for (const [scope, isWaiting] of [...this.#calls]) {
+      if (isWaiting()) continue;
       this.#calls.delete(scope);
       scope.abort(this.transport.unavailable());
     }

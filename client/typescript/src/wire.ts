@@ -56,6 +56,8 @@ export const Code = {
   SessionUnknown: 12,
   Embargo: 16,
   Skipped: 27,
+  RunFailed: 28,
+  JobTableFull: 33,
   Overloaded: 107,
   DiskFull: 108,
 } as const;

@@ -15,6 +15,7 @@ import {
   LockdError,
   LockLostError,
   type LockOptions,
+  MissedError,
   type Outcome,
   type Preference,
   SkippedError,
@@ -37,6 +38,7 @@ interface Request {
   after_ms?: number;
   at_least_ms?: number;
   at_most_ms?: number;
+  attempts?: number;
   background?: boolean;
   block?: string;
   by?: string;
@@ -49,6 +51,7 @@ interface Request {
   deadline_ms: number;
   delay_ms?: number;
   detached?: boolean;
+  every?: string;
   exit_code?: number;
   expect_every_ms?: number;
   fail?: boolean;
@@ -150,6 +153,8 @@ function options(r: Request, cancel: AbortSignal): LockOptions {
     wait,
     atLeast,
     atMost: r.at_most_ms,
+    every: r.every,
+    attempts: r.attempts,
     retryFailed: r.retry_failed,
     expectEvery: r.expect_every_ms,
     lockDelay,
@@ -177,6 +182,7 @@ async function findWaiter({ name, waiter }: Request): Promise<Waiter | undefined
 
 function errorName(error: LockdError): string {
   if (error instanceof SkippedError) return "skipped";
+  if (error instanceof MissedError) return "missed";
   return error instanceof TimeLimitError ? "time-limit" : error.code;
 }
 

@@ -122,8 +122,8 @@ test("the programs in the READMEs work as .ts files in a CommonJS project", asyn
   }
   // The fragments are only type-checked.
   const functions = fragments.map((fragment) => `async (client: import("lockd").Client) => {\n${fragment}};\n`);
-  const errors = ["LockdError", "LockLostError"].map((name) => `${name}: typeof import("lockd").${name}`);
-  const declarations = `declare const ${errors.join(", ")}, work: () => void;\n`;
+  const imports = ["LockdError", "LockLostError", "runOnce"].map((name) => `${name}: typeof import("lockd").${name}`);
+  const declarations = `declare const ${imports.join(", ")}, work: () => void;\n`;
   writeFileSync(join(project, "fragments.ts"), declarations + functions.join(""));
   const node = async (...args: string[]) =>
     (await promisify(execFile)(process.execPath, args, { cwd: project })).stdout;

@@ -23,7 +23,8 @@ const token = () => currentLock().token;
 test("a second call is skipped", async () => {
   await using client = new Client();
   const job = runOnce("once/skip", HOUR, token);
-  assert.equal(await job(), (await client.get("once/skip"))?.holders[0]?.token);
+  assert(await job());
+  assert.equal(await client.get("once/skip"), undefined);
   assert.equal(await job(), undefined);
   assert.throws(currentLock, { code: "invalid" });
 });
@@ -35,11 +36,18 @@ test("atLeast 0 only prevents overlap, and concurrent calls share the default cl
   assert(await inner());
 });
 
-test("a failed run is not repeated, and its error is not a skip", async () => {
+test("a failed run is not repeated, and neither its error nor a later call is a skip", async () => {
   await using client = new Client();
   await using busy = await client.lock("once/fail/busy");
   const job = runOnce("once/fail", { ...HOUR, client }, () => client.lock(busy.name, { wait: 0 }));
-  await assert.rejects(job(), { code: "not-acquired" });
+  await assert.rejects(job(), { name: "LockdError", code: "not-acquired" });
+  await assert.rejects(job(), { name: "MissedError", message: /has failed/ });
+});
+
+test("other work under the lock is not a skip, but the run of the same period is", async (t) => {
+  await using client = new Client();
+  const job = runOnce(t.name, HOUR, () => runOnce(t.name, HOUR, token)());
+  await client.withLock(t.name, () => assert.rejects(job(), { name: "MissedError", message: /other work/ }));
   assert.equal(await job(), undefined);
 });
 
@@ -223,8 +231,8 @@ test("the default client reads a pipe once", async () => {
 test("invalid arguments are rejected when the job is wrapped", () => {
   const cases: [RegExp, ...unknown[]][] = [
     [/lock name/, "", HOUR, token],
-    [/options/, "a", token],
-    [/atLeast/, "a", {}, token],
+    [/options/, "a", token, HOUR],
+    [/every to be set/, "a", { ...HOUR, attempts: 1 }, token],
     [/atLeast/, "a", { atLeast: "31d" }, token],
     [/"50s" or "50ms"/, "a", { atLeast: 50 }, token],
     [/'at_least'/, "a", { at_least: 5 }, token],

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { appendFileSync, existsSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
-import { Client, currentLock, LockdError, runOnce } from "lockd";
+import { Client, currentLock, LockdError, MissedError, runOnce } from "lockd";
 import cron from "node-cron";
 
 function report(...words: unknown[]): void {
@@ -36,6 +36,7 @@ function schedule(name: string, atLeast: string, ttl: string, job: () => unknown
     if (execution?.result === undefined) report(name, "skip");
   });
   task.on("execution:failed", ({ execution }) => {
+    if (execution?.error instanceof MissedError) report(name, "skip");
     if (execution?.error instanceof LockdError && execution.error.code === "unavailable") report(name, "error");
   });
 }
