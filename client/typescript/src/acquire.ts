@@ -292,7 +292,7 @@ export class Acquisition {
   #describeRequest(hold: BaseHold): void {
     const { job } = this.#params;
     hold.setRequest(this.#params, this.#nesting.ancestors, this.#options);
-    if (job?.isRun) hold.markRun(job.every ? new ScheduledRun(this.#context, hold, job) : undefined);
+    if (job?.isRun) hold.markRun(job, job.every ? new ScheduledRun(this.#context, hold, job) : undefined);
   }
 
   /** The timeout of `runOnce`. A standby outlasts it, because the node ends the wait after an outage. */

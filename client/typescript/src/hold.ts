@@ -4,6 +4,7 @@ import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
 import { inheritedDeadlines } from "./deadlines.js";
 import { abortError, hasCode, LockdError, messageOf } from "./errors.js";
+import type { JobParams } from "./job-options.js";
 import { checkOptions } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { checkResult, type Result, type ResultOptions, SET_RESULT } from "./result.js";
@@ -117,8 +118,8 @@ export abstract class BaseHold implements Hold {
   #claim: Claim | undefined;
   #endReason: LockdError | undefined;
   #result: Result | undefined;
-  /** Whether the hold is a run of a job, whose success completes a period. */
-  #isRun = false;
+  /** It is set if the hold is a run of a job, whose success completes a period. */
+  #job: JobParams | undefined;
   #scheduledRun: ScheduledRun | undefined;
   /** The reason for which the success of a run was replaced by an interruption. */
   #successRefusal: unknown;
@@ -175,9 +176,17 @@ export abstract class BaseHold implements Hold {
   }
 
   /** Makes the hold a run of a job. `scheduled` is undefined if the job has no schedule. */
-  markRun(scheduled: ScheduledRun | undefined): void {
-    this.#isRun = true;
+  markRun(job: JobParams, scheduled: ScheduledRun | undefined): void {
+    this.#job = job;
     this.#scheduledRun = scheduled;
+  }
+
+  /** Whether the hold is a released run that prevents further runs in its period. */
+  get isFinalRun(): boolean {
+    if (!this.#job || !hasCode(this.#endReason, "released")) return false;
+    const { every, attempts, retryFailed } = this.#job;
+    const mayBeRetried = every ? attempts !== 1 : retryFailed;
+    return !mayBeRetried || this.result?.outcome === "succeeded";
   }
 
   /** The run whose success the release must record, if there is one. */
@@ -286,10 +295,10 @@ export abstract class BaseHold implements Hold {
    */
   endWork(result: Result | undefined): void {
     const isClosed = !this.held && hasCode(this.#endReason, "closed");
-    if (this.#isRun && hasCode(this.#endReason, "released")) return;
+    if (this.#job && hasCode(this.#endReason, "released")) return;
     this.#result ??= isClosed ? { ...result, outcome: "interrupted" } : result;
     if (this.isLost) this.#result = { ...this.#result, outcome: "interrupted" };
-    if (this.#isRun) this.#refuseLateSuccess();
+    if (this.#job) this.#refuseLateSuccess();
   }
 
   /**

@@ -116,6 +116,13 @@ export class TestContext extends Context {
     return [...this.#holds.keys()].some((hold) => hold.token === token && hold.held);
   }
 
+  /** Forgets the finished runs that keep the job from running again, and reports whether there were any. */
+  forgetFinalRuns(name: string): boolean {
+    const runs = [...this.#holds.keys()].filter((hold) => hold.name === name && hold.isFinalRun);
+    for (const run of runs) this.#holds.delete(run);
+    return runs.length > 0;
+  }
+
   /** Ends the holds with the token, as the notification of a break does. */
   revoke(name: string, token: number, by: string): void {
     const error = new LockBrokenError(name, by, "");

@@ -30,6 +30,7 @@ export const Type = {
   Watch: 0x28,
   AcquireWithOptions: 0x2d,
   CloseOnDisconnect: 0x2e,
+  ForgetJob: 0x30,
   WaitOver: 0x40,
   Revoked: 0x41,
   SessionEnded: 0x42,

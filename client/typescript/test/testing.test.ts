@@ -60,7 +60,6 @@ for (const round of [1, 2]) {
     }
     await early.lease("lease", { ttl: "1h", wait: 0 });
     assert.deepEqual([await hourly(), await hourly()], ["ran", undefined]);
-    assert(await node.client.get("hourly"));
   });
 }
 
@@ -112,7 +111,7 @@ test("with two nodes, only explicit endpoints work", async (t) => {
 test("hold acquires a lock as another client", async (t) => {
   const node = await startNode(t);
   const other = await node.hold("hourly");
-  assert.equal(await hourly(), undefined);
+  await assert.rejects(hourly(), { name: "MissedError", holder: "lockd/testing" });
   await assert.rejects(node.hold("hourly"), { code: "not-acquired" });
   await other.release();
   assert.equal(await hourly(), "ran");
@@ -175,7 +174,7 @@ describe("lose", () => {
     }
   });
 
-  test("ends the minimum hold of a finished job", async (t) => {
+  test("lets a finished job run again", async (t) => {
     const node = await startNode(t);
     assert.deepEqual([await hourly(), await hourly()], ["ran", undefined]);
     await node.lose("hourly");

@@ -9,6 +9,7 @@ import { checkOptions, duration, type Signature, typeName, unchecked } from "../
 import type { Route } from "../testing-hook.js";
 import { checkDuration, invalid } from "../validate.js";
 import type { Holder } from "../views.js";
+import { Type } from "../wire.js";
 import { NodeProcess } from "./process.js";
 import { type Routes, router } from "./router.js";
 
@@ -58,9 +59,9 @@ export interface TestNode extends AsyncDisposable {
   /**
    * Waits until the code under test holds the lock, lease or leadership, ends that hold and frees
    * the lock. When the call resolves, the signal of a holder in this process has aborted with a
-   * LockLostError. Its code is `broken`, or `lost` while the node is disconnected. It also ends the
-   * minimum hold (`atLeast`) that a finished job has left, so that the job can run again. A holder
-   * in a subprocess can lose its hold before the grant arrives.
+   * LockLostError. Its code is `broken`, or `lost` while the node is disconnected. It also ends a
+   * minimum hold (`atLeast`), and lets a job that has finished in this process run again in the same
+   * period. A holder in a subprocess can lose its hold before the grant arrives.
    */
   lose(name: string, options?: LoseOptions): Promise<void>;
   /**
@@ -163,9 +164,19 @@ class RunningNode implements TestNode {
       const all = (await this.#other.get(name))?.holders ?? [];
       const holders = all.filter(({ identity }) => identity !== IDENTITY);
       if (holders.length > 0 && holders.filter(isGrantPending).length === 0) return holders;
+      if (holders.length === 0 && (await this.#forgetFinishedJob(name))) return [];
       if (holders.length === 0 && performance.now() - start >= timeout) throw await this.#notHeld(name, timeout, all);
       await sleep(POLL_INTERVAL, undefined);
     }
+  }
+
+  /** Reports whether the name is that of a finished job, and then removes its periods from the node. */
+  async #forgetFinishedJob(name: string): Promise<boolean> {
+    const { proxied, direct } = this.#routes;
+    const finished = [...proxied.contexts].filter((context) => context.forgetFinalRuns(name));
+    if (finished.length === 0) return false;
+    for (const context of direct.contexts) await context.request(Type.ForgetJob, [name]);
+    return true;
   }
 
   async #notHeld(name: string, timeout: number, [holder]: Holder[]): Promise<LockdError> {
