@@ -3,6 +3,7 @@
 import io.github.lockd.Hold;
 import io.github.lockd.HoldTask;
 import io.github.lockd.LockdClient;
+import io.github.lockd.MissedException;
 import io.github.lockd.RunOnce;
 import io.github.lockd.UnavailableException;
 import java.io.IOException;
@@ -99,7 +100,9 @@ public class Replica {
                 report(nameOf(context) + " skip");
             }
             for (Throwable cause = failure; cause != null; cause = cause.getCause()) {
-                if (cause instanceof UnavailableException) {
+                if (cause instanceof MissedException) {
+                    report(nameOf(context) + " skip");
+                } else if (cause instanceof UnavailableException) {
                     report(nameOf(context) + " error");
                 }
             }

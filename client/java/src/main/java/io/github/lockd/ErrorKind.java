@@ -7,7 +7,7 @@ import java.util.concurrent.ExecutionException;
 
 /** The class of an error of the client. */
 public enum ErrorKind {
-    /** The cluster has reported that the lock has another holder. */
+    /** The cluster has reported that the lock has another holder, or that a job cannot run. */
     BUSY,
     /** The hold has ended, so work under it must stop. */
     LOST,

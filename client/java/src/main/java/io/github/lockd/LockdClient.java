@@ -45,7 +45,22 @@ public interface LockdClient extends AutoCloseable {
     Election getElection(String name);
 
     /**
-     * Returns a wrapper for a scheduled job that several replicas start at about the same time.
+     * Returns a wrapper for a job that several replicas start on the same schedule, and that must
+     * succeed once in each period.
+     */
+    RunOnce runOnce(String name, Schedule every);
+
+    /**
+     * Calls {@link #runOnce(String, Schedule)} with {@link Schedule#of(String)}, for a schedule
+     * such as {@code "0 3 * * * Europe/Berlin"} or {@code "5m"}.
+     */
+    default RunOnce runOnce(String name, String every) {
+        return runOnce(name, Schedule.of(every));
+    }
+
+    /**
+     * Returns a wrapper for a job without a schedule, whose period starts with each call. Prefer a
+     * schedule, with which a late replica cannot repeat a run.
      *
      * @param minHold how long after the start of a run the other replicas skip the job. Choose more
      *     than twice their clock skew and less than the job's interval. Zero only prevents

@@ -78,15 +78,46 @@ public interface NamedLock {
     NamedLock minHold(Duration minHold);
 
     /**
-     * Returns a copy whose {@link #minHold} applies only after a success, so that a failed run can
-     * be repeated at once. {@link #withLock} reports a success. The owner of a plain hold or a view
-     * must call {@link Hold#setResult}. The minimum hold time counts from the call that acquires
-     * the lock instead of the grant.
+     * Returns a copy whose holds are runs of a job, which succeeds once in each period of the
+     * schedule. {@link #withLock} reports a success, unless its task was interrupted. The owner of
+     * a plain hold or a lease must call {@link Hold#setResult} while the hold is valid.
      *
-     * <p>A request that waits stands by. It is granted if the holder fails or dies, and fails with
-     * {@link SkippedException} as soon as the holder succeeds. So does a request during the minimum
-     * hold time after a success. A success that could not be reported is run again, so the work
-     * must tolerate a repeat.
+     * <p>A request stands by while another run is in progress. If that run fails or dies, it is
+     * granted after a growing delay. It fails with {@link SkippedException} if the period has
+     * succeeded, and with {@link MissedException} if its wait or the period ends without a success.
+     *
+     * <p>The release of a successful run waits until the cluster has recorded it, for the {@link
+     * #timeout} or else one minute. It then throws {@link UnavailableException}, which {@link
+     * Hold#close} only logs, and the job may run again.
+     *
+     * <p>The request needs one exclusive lock. It cannot have {@link #minHold}, {@link
+     * #retryFailed} or {@link #expectEvery}, and cannot be re-entered.
+     */
+    NamedLock every(Schedule schedule);
+
+    /** Calls {@link #every(Schedule)} with {@link Schedule#of(String)}. */
+    default NamedLock every(String schedule) {
+        return every(Schedule.of(schedule));
+    }
+
+    /** Calls {@link #every(Schedule)} with {@link Schedule#of(Duration)}. */
+    default NamedLock every(Duration interval) {
+        return every(Schedule.of(interval));
+    }
+
+    /**
+     * Returns a copy that limits the runs in one period of {@link #every(Schedule)}, from 1 to
+     * 1,000. By default there is no limit. Use 1 for work that must not be repeated.
+     */
+    NamedLock attempts(int attempts);
+
+    /**
+     * Returns a copy whose holds are runs of a job without a schedule. Its period starts with the
+     * call, and lasts for the {@link #minHold}. Prefer {@link #every(Schedule)}.
+     *
+     * <p>A request that waits stands by. It is granted after a delay if the holder fails or dies,
+     * and fails with {@link SkippedException} if the period has succeeded. A success that could not
+     * be reported is run again, so the work must tolerate a repeat.
      *
      * <p>The request needs a minimum hold time and one exclusive lock.
      */
@@ -168,10 +199,16 @@ public interface NamedLock {
     /** Calls {@link #tryAcquire(Duration)} with the {@link #maxWait}, or else with zero. */
     Optional<Hold> tryAcquire() throws InterruptedException;
 
-    /** Waits for the lock for at most the given time, and otherwise returns an empty result. */
+    /**
+     * Waits for the lock for at most the given time, and otherwise returns an empty result.
+     *
+     * @throws MissedException if the request is a run of a job that has missed its period
+     */
     default Optional<Hold> tryAcquire(Duration maxWait) throws InterruptedException {
         try {
             return Optional.of(maxWait(maxWait).acquire());
+        } catch (MissedException e) {
+            throw e;
         } catch (NotAcquiredException e) {
             return Optional.empty();
         }

@@ -10,38 +10,55 @@ import java.util.concurrent.CancellationException;
  * method or a Quartz job:
  *
  * <pre>{@code
- * private final RunOnce report = client.runOnce("jobs/report", Duration.ofSeconds(50));
+ * private final RunOnce report = client.runOnce("jobs/report", "0 3 * * * Europe/Berlin");
  *
- * public void everyMinute() {
+ * public void everyNight() {
  *     report.run(hold -> writeReport(hold.token()));
  * }
  * }</pre>
  *
- * <p>Without {@link #retryFailed}, no replica repeats a run that failed or crashed.
+ * <p>With a {@link Schedule}, a call returns normally only if the period has succeeded, on this or
+ * another replica. The other replicas stand by on their calling threads, and one of them repeats a
+ * run that has failed or crashed. A shutdown ends that wait with {@link ClientClosedException}.
+ *
+ * <p>With a minimum hold time instead, a call is also skipped while the run of the same period is
+ * in progress, and no replica repeats a failed run without {@link #retryFailed}.
  */
 public interface RunOnce {
     /**
-     * Returns a copy that waits for the cluster for the given time, which must be shorter than the
-     * minimum hold time. The default is half of it, up to the client's timeout. A job that started
-     * later could repeat a run that another replica has completed.
+     * Returns a copy that waits for an unreachable cluster for the given time.
+     *
+     * <p>With a schedule, the default is one minute. It applies before the run, and again to the
+     * report of a success. A call that already stands by waits through an outage.
+     *
+     * <p>With a minimum hold time, it must be shorter than that time. The default is half of it, up
+     * to the client's timeout.
      */
     RunOnce timeout(Duration timeout);
 
     /**
-     * Returns a copy whose minimum hold time, which must be positive, applies only after a success.
-     * See {@link NamedLock#retryFailed}.
+     * Returns a copy that limits the runs in one period. See {@link NamedLock#attempts}.
+     *
+     * @throws IllegalArgumentException if the job has no schedule
+     */
+    RunOnce attempts(int attempts);
+
+    /**
+     * Returns a copy of a job with a positive minimum hold time that repeats a failed run. See
+     * {@link NamedLock#retryFailed}.
      */
     RunOnce retryFailed();
 
     /**
      * Returns a copy that stands by for at most the given time while another replica runs the job.
-     * The job starts if that run fails, and is skipped if it succeeds or the time elapses. Choose
-     * less than the minimum hold time, so that a standby cannot miss a success during an outage.
+     * The job starts if that run fails, and is skipped if it succeeds.
      *
-     * <p>A standby blocks its thread. It waits for an unresponsive cluster for this time or the
-     * {@link #timeout}, whichever is longer. A shutdown ends it with {@link ClientClosedException}.
+     * <p>With a schedule, the cluster limits the wait by default, and the call throws {@link
+     * MissedException} at its end. With a minimum hold time, the default is not to wait. Such a
+     * standby waits for an unresponsive cluster for this time or the {@link #timeout}, whichever is
+     * longer.
      *
-     * @throws IllegalArgumentException unless {@link #retryFailed} was called first
+     * @throws IllegalArgumentException unless the job has a schedule or {@link #retryFailed}
      */
     RunOnce maxWait(Duration maxWait);
 
@@ -51,15 +68,18 @@ public interface RunOnce {
     /** Returns a copy that limits the time of a run. See {@link NamedLock#atMost}. */
     RunOnce atMost(Duration limit);
 
-    /** Returns a copy that declares the job's interval. See {@link NamedLock#expectEvery}. */
+    /** Declares the interval of a job without a schedule. See {@link NamedLock#expectEvery}. */
     RunOnce expectEvery(Duration interval);
 
     /**
-     * Runs the job as in {@link NamedLock#withLock}, unless it is running or has started within the
-     * minimum hold time.
+     * Runs the job as in {@link NamedLock#withLock}, unless it is skipped. A job that was signaled
+     * to stop does not count as a success, even if it returns normally. The client cannot detect an
+     * interrupt by the application if the job clears it.
      *
      * @return false if the job was skipped
+     * @throws MissedException if the period has not succeeded, and this call cannot complete it
      * @throws UnavailableException if the cluster did not respond in time, so the job did not start
+     *     or its success is not recorded
      * @throws LockLostException if the lock was lost while the job ran, or reached its time limit
      * @throws CancellationException if the thread was interrupted for another reason. The interrupt
      *     is preserved.

@@ -1,6 +1,6 @@
 package io.github.lockd;
 
-/** Thrown to a request with {@link NamedLock#retryFailed} if another run has succeeded. */
+/** Thrown to the request for a run of a job if another run has succeeded in the same period. */
 public final class SkippedException extends NotAcquiredException {
     private static final long serialVersionUID = 1L;
 

@@ -44,20 +44,26 @@ class FeaturesTest {
     }
 
     @Test
-    void runOnceSkipsARecentRunAndRecordsAFailure(LockdNode node, LockdClient client) throws Exception {
+    void runOnceNeitherRepeatsNorHidesAFailedRun(LockdNode node, LockdClient client) throws Exception {
         RunOnce job = client.runOnce("job", Fixtures.LONG);
         assertThrows(IOException.class, () -> job.run(hold -> {
             throw new IOException("the job has failed");
         }));
-        assertFalse(job.run(hold -> assertTrue(false, "the job ran twice")));
+        assertThrows(MissedException.class, () -> job.run(hold -> assertTrue(false, "the job ran twice")));
+        assertTrue(Fixtures.isFree(node, "job"));
+    }
+
+    @Test
+    void minimumHoldKeepsItsResultAndIsNoLeader(LockdClient client) throws Exception {
+        assertThrows(IOException.class, () -> client.getLock("job").minHold(Fixtures.LONG).withLock(hold -> {
+            throw new IOException("the work has failed");
+        }));
         LockInfo.Holder retained = client.inspect("job").orElseThrow().holders().get(0);
         assertEquals(WorkResult.of(WorkResult.Outcome.FAILED), retained.result());
         assertEquals(Optional.of(EndReason.RELEASED), retained.endReason());
         try (EventStream<Optional<Leader>> leaders = client.getElection("job").observe()) {
             assertEquals(Optional.empty(), leaders.take());
         }
-        node.lose("job");
-        assertTrue(job.run(hold -> {}));
     }
 
     @Test

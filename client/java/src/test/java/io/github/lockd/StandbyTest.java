@@ -63,20 +63,28 @@ class StandbyTest {
         assertFalse(job(client).maxWait(Fixtures.SHORT).timeout(Duration.ofMillis(1)).run(hold -> {}));
         run.release();
         Fixtures.awaitLock(node, "a", 0, 0);
+        assertThrows(MissedException.class, () -> brief.run(hold -> {}), "the wait ends before the retry delay");
+        node.lose("a");
         assertTrue(brief.run(hold -> {}), "a short wait must win a free lock");
     }
 
     @Test
-    void lateGrantDoesNotStartTheJob(LockdNode node, LockdClient client) throws Exception {
-        Hold run = startRun(node);
+    void waitBehindOtherWorkIsNotASkip(LockdNode node, LockdClient client) {
+        node.hold("a");
+        RunOnce job = job(client).maxWait(Fixtures.SHORT).timeout(Duration.ofMillis(1));
+        assertThrows(MissedException.class, () -> job.run(hold -> {}));
+    }
+
+    @Test
+    void lateGrantIsNotASkip(LockdNode node, LockdClient client) throws Exception {
+        Hold otherWork = node.hold("a");
         Future<Boolean> ran = standBy(node, job(client).maxWait(Fixtures.SHORT).timeout(Duration.ofMinutes(1)), 1);
         client.getLock("barrier").acquire().release(); // the client has received "queued"
         node.disconnect();
-        run.release();
+        otherWork.release();
         Thread.sleep(Fixtures.SHORT.toMillis());
         node.reconnect();
-        assertFalse(ran.get());
-        Fixtures.awaitLock(node, "a", 0, 0);
+        assertTrue(ran.get());
     }
 
     @Test

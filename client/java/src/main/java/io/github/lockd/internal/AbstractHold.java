@@ -30,6 +30,8 @@ abstract class AbstractHold implements Hold {
     final Engine engine;
     /** The hold under which this one was acquired, or null. */
     final AbstractHold parent;
+    /** The run of a job, or null for any other hold. */
+    final Run run;
     /** The request's own deadline for the work, as a time of the {@link Clock}. */
     private final long ownDeadline;
     private final Deadlines inherited;
@@ -41,6 +43,9 @@ abstract class AbstractHold implements Hold {
     private final Signal<Break> breaking = new Signal<>();
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final AtomicReference<WorkResult> result = new AtomicReference<>();
+    private final AtomicReference<Completion> completion = new AtomicReference<>();
+    /** Whether the work of a run has ended with a success while the hold was valid. */
+    private volatile boolean hasSucceededInTime;
     /** A loss that only the release has revealed, or null. */
     private volatile End lateLoss;
 
@@ -49,6 +54,7 @@ abstract class AbstractHold implements Hold {
         this.engine = engine;
         this.grant = grant;
         parent = request == null ? null : request.spec.parent;
+        run = request == null ? null : request.run;
         ownDeadline = request == null ? Clock.FOREVER : request.spec.deadline;
         inherited = request == null ? Deadlines.NONE : request.spec.inherited;
         deadlines = inherited.and(Deadlines.of(ownDeadline, isClosed));
@@ -78,6 +84,11 @@ abstract class AbstractHold implements Hold {
 
     /** Returns whether this is a term that a shutdown has ended, and whose session is not lost. */
     boolean isStoppingLeader() {
+        return false;
+    }
+
+    /** Returns whether a task runs under the hold, so that the client observes the work's end. */
+    boolean hasTask() {
         return false;
     }
 
@@ -111,7 +122,19 @@ abstract class AbstractHold implements Hold {
     /** Ends the hold for a release. A deadline that has passed takes precedence. */
     final void finishByRelease() {
         end();
+        onWorkEnded();
         finish(End.RELEASED);
+    }
+
+    /** Submits a release, and returns the operation for which its caller waits. */
+    final Operation<Void> submit(ReleaseOperation release) {
+        if (!isCompleted()) {
+            return release.submit();
+        }
+        completion.compareAndSet(null, new Completion(this, release));
+        completion.get().submit(); // first, so that a closing client waits for it
+        release.submit();
+        return completion.get();
     }
 
     /**
@@ -151,24 +174,50 @@ abstract class AbstractHold implements Hold {
         return result.get() != null;
     }
 
+    private boolean hasSuccess() {
+        return hasResult() && result.get().outcome() == WorkResult.Outcome.SUCCEEDED;
+    }
+
+    private void onWorkEnded() {
+        if (run != null && isHeld()) {
+            hasSucceededInTime = hasSuccess();
+        }
+    }
+
+    /** Returns whether this is a run with a schedule, whose success a later loss cannot undo. */
+    final boolean isCompleted() {
+        return hasSucceededInTime && hasSuccess() && run.hasSchedule();
+    }
+
     WorkResult resultToReport() {
         End loss = loss();
-        if (loss == null || (loss == End.CLOSED && hasResult())) {
+        boolean isLateSuccess = run != null && hasSuccess() && !hasSucceededInTime;
+        if (loss == null || isCompleted() || (loss == End.CLOSED && hasResult() && !isLateSuccess)) {
             return Objects.requireNonNullElse(result.get(), WorkResult.unknown());
         }
         return WorkResult.of(WorkResult.Outcome.INTERRUPTED);
     }
 
-    /** Sets the result, unless the application has set one or the hold was lost. */
+    /**
+     * Sets the result of work that has ended, unless the application has set one or the hold was
+     * lost. An interrupted run never keeps a success.
+     */
     final void setDefaultResult(WorkResult.Outcome outcome) {
+        if (run != null && outcome == WorkResult.Outcome.INTERRUPTED && hasSuccess() && isHeld()) {
+            result.set(null);
+        }
         if (loss() == null || isStoppingLeader()) {
             result.compareAndSet(null, WorkResult.of(outcome));
         }
+        onWorkEnded();
     }
 
     @Override
     public final void setResult(WorkResult workResult) {
         result.set(Objects.requireNonNull(workResult, "result"));
+        if (!hasTask()) {
+            onWorkEnded();
+        }
     }
 
     @Override
@@ -277,7 +326,7 @@ abstract class AbstractHold implements Hold {
         try {
             startRelease().join();
         } catch (LockdException e) {
-            if (loss() != End.CLOSED || this instanceof Lease) {
+            if (loss() != End.CLOSED || this instanceof Lease || isCompleted()) {
                 Log.warn(e.getMessage());
             }
         }

@@ -34,6 +34,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private static final long MIN_BACKLOG_TIMEOUT = 3 * Clock.SECOND;
 
     final LockSpec spec;
+    /** The run of a job, or null for any other request. */
+    final Run run;
     private final Class<H> type;
     /** Returns the holds that the current thread cannot release while it waits. */
     private final Supplier<List<SessionHold>> ownHolds;
@@ -66,6 +68,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     Acquisition(Engine engine, LockSpec spec, Class<H> type, Supplier<List<SessionHold>> ownHolds) {
         super(engine, "acquire", spec.name(), engine.telemetry.currentTrace());
         this.spec = spec;
+        run = Run.start(spec);
         this.type = type;
         this.ownHolds = ownHolds;
         waitingHold = spec.parent;
@@ -118,8 +121,11 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     @Override
     long timeLimit() {
+        if (spec.isStandby) { // only the cluster's response distinguishes a skip from a miss
+            return Math.max(Clock.add(spec.maxWait, RESPONSE_ALLOWANCE), spec.timeLimit);
+        }
         if (spec.timeLimit > 0) {
-            return spec.isStandby ? Math.max(spec.timeLimit, spec.maxWait) : spec.timeLimit;
+            return spec.timeLimit;
         }
         return Math.max(Clock.add(spec.maxWait, RESPONSE_ALLOWANCE), engine.timeout);
     }
@@ -146,6 +152,15 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             limitTo(spec.promptTimeLimit, () -> {
                 if (!wasBacklogged) {
                     abort(timeoutError(spec.promptTimeLimit));
+                }
+            });
+        }
+        // Once it is queued, the cluster ends the wait of a run with a schedule, even after an
+        // outage.
+        if (spec.isStandby && spec.schedule != null && spec.timeLimit < timeLimit()) {
+            limitTo(spec.timeLimit, () -> {
+                if (!wasQueued) {
+                    abort(timeoutError(spec.timeLimit));
                 }
             });
         }
@@ -209,8 +224,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         boolean hasOwnMetadata = spec.isLease() || spec.isCandidate || trace != Trace.NONE;
         byte[] metadata = hasOwnMetadata ? engine.metadata(trace, spec.isCandidate) : null;
         long parent = waitingHold == null ? 0 : waitingHold.token();
-        command = session.commands.sendAcquire(this, () -> spec.request(remainingWait(), Clock.now() - createdAt, owner,
-                ancestor != null, parent, leaseId, metadata), this::onAnswer);
+        command = session.commands.sendAcquire(this, () -> spec.request(remainingWait(), run, owner, ancestor != null,
+                parent, leaseId, metadata), this::onAnswer);
     }
 
     /** Enforces the wait timeout of a request that the cluster has not received. */
@@ -290,6 +305,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             restart(); // a hold that this client has released may be the cause
         } else if (code == Codes.SKIPPED) {
             abort(new SkippedException(subject.get() + ": skipped: another run has succeeded", outcome.holder()));
+        } else if (Codes.isMissed(code)) {
+            abort(Codes.missed(subject.get(), code, outcome.holder()));
         } else if (code == Codes.HELD || code == Codes.TIMED_OUT) {
             abort(notAcquired(code, outcome.holder()));
         } else {
@@ -304,12 +321,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         if (!granted.isOpen() || abortIfEnded(spec.parent)) {
             return;
         }
-        // After a pause, the loop reads the grant before it runs the timer. A late job could
-        // repeat a run.
-        if (spec.isStandby && wasQueued && Clock.now() - createdAt > spec.maxWait) {
-            abort(notAcquired(Codes.TIMED_OUT, ""));
-            return;
-        }
+        // After a pause, the loop reads the grant before it runs the timer.
         boolean isLate = spec.timeLimit > 0 && Clock.now() - createdAt > timeLimit();
         if (spec.minHold > 0 && (isLate || Clock.hasPassed(deadline()))) {
             abort(timeoutError());

@@ -13,6 +13,7 @@ import io.github.lockd.LockdClient;
 import io.github.lockd.NamedLock;
 import io.github.lockd.ReadOption;
 import io.github.lockd.RunOnce;
+import io.github.lockd.Schedule;
 import io.github.lockd.TokenStatus;
 import io.github.lockd.Value;
 import io.github.lockd.Watch;
@@ -69,6 +70,11 @@ public final class Client implements LockdClient {
     @Override
     public Election getElection(String name) {
         return new ElectionImpl(lock(name).with(copy -> copy.isCandidate = true), Clock.FOREVER);
+    }
+
+    @Override
+    public RunOnce runOnce(String name, Schedule every) {
+        return RunOnceImpl.of(lock(name), every);
     }
 
     @Override

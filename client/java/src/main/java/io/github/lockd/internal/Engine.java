@@ -78,6 +78,11 @@ final class Engine implements Transport.Listener {
         return session;
     }
 
+    /** Closes the current session, which must be open. */
+    void closeSession(Runnable then) {
+        session.close(then);
+    }
+
     /** Makes the next request open a new session. */
     void forget(Session ended) {
         if (session == ended) {

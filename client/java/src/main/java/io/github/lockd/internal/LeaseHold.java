@@ -19,7 +19,7 @@ final class LeaseHold extends AbstractHold implements Lease {
 
     private final LeaseRef ref;
     private final AtomicBoolean isWatched = new AtomicBoolean();
-    private volatile Operation<Void> release;
+    private volatile LeaseRelease release;
     private Loop.Timer timer; // belongs to the loop
 
     LeaseHold(Engine engine, LeaseRef ref, Grant grant, Acquisition<?> request, Trace trace, long validUntil) {
@@ -93,12 +93,12 @@ final class LeaseHold extends AbstractHold implements Lease {
     /** Returns the previous release, unless the cluster has rejected it. */
     private Operation<Void> startRelease(long delay) {
         finishByRelease();
-        Operation<Void> last = release;
+        LeaseRelease last = release;
         if (last == null || last.result.handle((ok, error) -> error instanceof RejectedException).getNow(false)) {
-            last = new LeaseRelease(engine, ref, delay, resultToReport(), this).submit();
+            last = new LeaseRelease(engine, ref, delay, resultToReport(), this);
             release = last;
         }
-        return last;
+        return submit(last);
     }
 
     @Override

@@ -46,6 +46,7 @@ final class LeaseRelease extends ReleaseOperation {
             if (!answer.isFailure() || !answer.isRepeated()) { // else an attempt can still arrive
                 answered.run();
             }
+            noteConfirmation(answer);
             conclude(answer);
             onAnswered();
             cleaned.run();

@@ -262,7 +262,7 @@ final class Lifecycle {
             session.stopRenewing();
             PARKED.put(engine, Clock.now() + 2 * engine.config.ttl().toNanos());
         }
-        if (engine.hasSession() && (hasOpenHolds() || !engine.cleanups.isEmpty())) {
+        if (session != null && session.isOpen() && (hasOpenHolds() || !engine.cleanups.isEmpty())) {
             deferToDisconnect();
         }
         giveUpAt = shorten(limit);
@@ -286,7 +286,8 @@ final class Lifecycle {
         stopAt(shorten(Clock.add(Clock.now(), engine.timeout)));
         engine.cleanups.afterAll(() -> {
             if (engine.hasSession()) {
-                session.close(() -> engine.cleanups.afterAll(this::stop));
+                // The report of a job's success can have opened a later session.
+                engine.closeSession(() -> engine.cleanups.afterAll(this::stop));
             } else {
                 stop();
             }

@@ -7,6 +7,7 @@ import io.github.lockd.HoldFunction;
 import io.github.lockd.Lease;
 import io.github.lockd.LockMode;
 import io.github.lockd.NamedLock;
+import io.github.lockd.Schedule;
 import io.github.lockd.Value;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
@@ -25,6 +26,7 @@ import java.util.stream.Stream;
 /** Implements {@link NamedLock}. */
 final class LockImpl implements NamedLock {
     private static final int MAX_PRIORITY = 100;
+    private static final int MAX_ATTEMPTS = 1000;
     private static final Duration MAX_LOCK_DELAY = Duration.ofMinutes(1);
     private static final Duration MIN_JOB_INTERVAL = Duration.ofSeconds(1);
     private static final Duration MAX_JOB_INTERVAL = Duration.ofDays(366);
@@ -45,7 +47,7 @@ final class LockImpl implements NamedLock {
     }
 
     Acquisition<Hold> newAcquisition() {
-        checkRetryFailed();
+        checkJobOptions();
         return new Acquisition<>(engine, spec.isReentrant ? withOwnParent() : spec, Hold.class, this::ownHolds);
     }
 
@@ -72,8 +74,15 @@ final class LockImpl implements NamedLock {
                 .findFirst().map(hold -> parent(hold).spec).orElse(spec);
     }
 
-    /** Checks the options that {@link #retryFailed} depends on, which can be set after it. */
-    void checkRetryFailed() {
+    /** Checks the combination of a job's options, which can be set in any order. */
+    void checkJobOptions() {
+        require(spec.attempts == 0 || spec.schedule != null, "attempts requires a schedule; add every");
+        if (spec.schedule != null) {
+            require(spec.minHold == 0 && !spec.retriesFailed && spec.jobInterval == 0,
+                    "a schedule (every) replaces minHold, retryFailed and expectEvery; remove them");
+            require(spec.mode == LockMode.EXCLUSIVE && spec.names.size() == 1, "every requires one exclusive lock");
+            require(!spec.isReentrant, "a lock with every cannot be re-entered");
+        }
         if (spec.retriesFailed) {
             require(spec.minHold > 0, "retryFailed requires a positive minHold");
             require(spec.mode == LockMode.EXCLUSIVE && spec.names.size() == 1,
@@ -136,6 +145,16 @@ final class LockImpl implements NamedLock {
     @Override
     public LockImpl minHold(Duration minHold) {
         return with(copy -> copy.minHold = Arguments.nanos("minHold", minHold, Duration.ZERO, Arguments.MAX_DURATION));
+    }
+
+    @Override
+    public LockImpl every(Schedule schedule) {
+        return with(copy -> copy.schedule = Objects.requireNonNull(schedule, "schedule"));
+    }
+
+    @Override
+    public LockImpl attempts(int attempts) {
+        return with(copy -> copy.attempts = Arguments.inRange("attempts", attempts, 1, MAX_ATTEMPTS));
     }
 
     @Override
@@ -217,12 +236,14 @@ final class LockImpl implements NamedLock {
         require(spec.minHold == 0 && !spec.isReentrant && !spec.releasesInBackground,
                 "a lease cannot have minHold, reentrant or backgroundRelease");
         require(spec.maxHold == 0 && !spec.retriesFailed, "a lease cannot have atMost or retryFailed");
+        checkJobOptions();
         LockSpec lease = spec.with(copy -> copy.leaseTtl = Arguments.leaseTtl(ttl));
         return new Acquisition<>(engine, lease, Lease.class, this::ownHolds);
     }
 
     @Override
     public FencedLock asLock() {
+        require(spec.schedule == null, "a lock with every cannot be re-entered, so it has no view; use withLock");
         return new LockView(this, ownerships);
     }
 

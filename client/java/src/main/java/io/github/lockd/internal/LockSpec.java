@@ -1,6 +1,7 @@
 package io.github.lockd.internal;
 
 import io.github.lockd.LockMode;
+import io.github.lockd.Schedule;
 import io.github.lockd.Value;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
@@ -10,6 +11,7 @@ import io.github.lockd.internal.wire.Request;
 import java.util.Collections;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
 import java.util.function.Consumer;
@@ -31,7 +33,11 @@ final class LockSpec {
     boolean isCandidate;
     boolean releasesInBackground;
     boolean retriesFailed;
-    /** Whether this is the request of a run-once job with a wait time. */
+    Schedule schedule; // may be null
+    int attempts; // 0 means no limit
+    /** Whether this is the request of a run-once job. */
+    boolean isRunOnce;
+    /** Whether that job has a schedule or a wait time. */
     boolean isStandby;
     // Durations are nanoseconds. Except for the wait, 0 means none.
     long maxWait = Clock.FOREVER;
@@ -82,6 +88,9 @@ final class LockSpec {
         copy.isCandidate = isCandidate;
         copy.releasesInBackground = releasesInBackground;
         copy.retriesFailed = retriesFailed;
+        copy.schedule = schedule;
+        copy.attempts = attempts;
+        copy.isRunOnce = isRunOnce;
         copy.isStandby = isStandby;
         copy.maxWait = maxWait;
         copy.lockDelay = lockDelay;
@@ -146,12 +155,14 @@ final class LockSpec {
         return isReentrant && mode == held.mode && names.equals(held.names);
     }
 
-    /** Returns the request of a call that started {@code elapsed} nanoseconds ago. */
-    Request request(long wait, long elapsed, long owner, boolean reenters, long parentToken, UUID lease,
-            byte[] metadata) {
-        long remainingMinHold = retriesFailed ? Math.max(minHold - elapsed, 1) : minHold;
+    /** Returns the request of a call. {@code run} is null unless the call runs a job. */
+    Request request(long wait, Run run, long owner, boolean reenters, long parentToken, UUID lease, byte[] metadata) {
+        Request.Job job = Request.Job.NONE;
+        if (run != null || jobInterval > 0) {
+            job = new Request.Job(retriesFailed, jobInterval, run == null ? 0 : run.startedAt(),
+                    Objects.toString(schedule, null), attempts, 0);
+        }
         return Request.acquire(new Request.Acquire(names, mode, slots, wait, owner, reenters, lockDelay, lease,
-                leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0,
-                parentToken, remainingMinHold, retriesFailed, jobInterval));
+                leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0, parentToken, minHold, job));
     }
 }

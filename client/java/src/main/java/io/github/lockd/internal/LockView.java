@@ -3,6 +3,7 @@ package io.github.lockd.internal;
 import io.github.lockd.FencedLock;
 import io.github.lockd.Hold;
 import io.github.lockd.LockMode;
+import io.github.lockd.MissedException;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
@@ -48,6 +49,8 @@ final class LockView implements FencedLock {
     public boolean tryLock() {
         try {
             return !waitsForItself() && (reenter() || own(limitedTo(0).newAcquisition().runUninterruptibly()));
+        } catch (MissedException e) {
+            throw e;
         } catch (NotAcquiredException e) {
             return false;
         }
@@ -58,6 +61,8 @@ final class LockView implements FencedLock {
         throwIfInterrupted();
         try {
             return !waitsForItself() && (reenter() || own(limitedTo(unit.toNanos(time)).acquire()));
+        } catch (MissedException e) {
+            throw e;
         } catch (NotAcquiredException e) {
             return false;
         }

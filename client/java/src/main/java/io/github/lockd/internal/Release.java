@@ -21,11 +21,11 @@ final class Release extends ReleaseOperation {
 
     /** Submits the release. A background release has its result at once. */
     Operation<Void> launch() {
-        submit();
+        Operation<Void> awaited = hold.submit(this);
         if (isBackground) {
             returnEarly();
         }
-        return this;
+        return awaited;
     }
 
     @Override
@@ -49,6 +49,7 @@ final class Release extends ReleaseOperation {
         session.commands.sendRelease(request, trace, false, answer -> {
             session.holds.onReleaseAnswered(hold);
             record(answer);
+            noteConfirmation(answer);
             ordered.thenRun(this::conclude);
             onAnswered();
             cleaned.run();

@@ -1,6 +1,7 @@
 package io.github.lockd.internal;
 
 import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.wire.Codes;
 
 /**
  * An operation that frees a lock. It goes on after its caller has left, and while the client is
@@ -14,6 +15,7 @@ abstract class ReleaseOperation extends Operation<Void> {
     private final AbstractHold hold;
     private Runnable unblock = () -> {};
     private boolean isAnswered;
+    private boolean isConfirmed;
 
     ReleaseOperation(Engine engine, String verb, String name, AbstractHold hold) {
         super(engine, verb, name);
@@ -39,9 +41,14 @@ abstract class ReleaseOperation extends Operation<Void> {
         unblock = engine.backgroundReleases.begin();
     }
 
+    /** Returns the caller's deadline, as a time of the {@link Clock}. */
+    final long callerDeadline() {
+        return Math.min(scope.deadlines().deadline(), hold == null ? Clock.FOREVER : hold.deadline());
+    }
+
     /** Lets the caller return at its deadline. */
     final void limitWait() {
-        long releaseBy = Math.min(scope.deadlines().deadline(), hold == null ? Clock.FOREVER : hold.deadline());
+        long releaseBy = callerDeadline();
         if (releaseBy != Clock.FOREVER) {
             long late = createdAt - releaseBy;
             limitTo(Math.max(-late, engine.overdueReleases > 0 ? 0 : minimumWait(late)), this::onOverdue);
@@ -73,6 +80,15 @@ abstract class ReleaseOperation extends Operation<Void> {
         } else {
             result.completeExceptionally(loss.toException(hold.name()));
         }
+    }
+
+    final void noteConfirmation(Answer answer) {
+        isConfirmed = answer.code() == Codes.OK && (hold == null || hold.loss() == null);
+    }
+
+    /** Returns whether the cluster has released a valid hold, and so has recorded its result. */
+    final boolean isConfirmed() {
+        return isConfirmed;
     }
 
     final void onAnswered() {

@@ -107,7 +107,7 @@ final class SessionHold extends AbstractHold {
 
     @Override
     WorkResult resultToReport() {
-        return hasExceededLimit() ? limit.result() : super.resultToReport();
+        return hasExceededLimit() && !isCompleted() ? limit.result() : super.resultToReport();
     }
 
     void markReentered() {
@@ -125,6 +125,7 @@ final class SessionHold extends AbstractHold {
         hasTask = false;
     }
 
+    @Override
     boolean hasTask() {
         return hasTask;
     }
@@ -183,7 +184,8 @@ final class SessionHold extends AbstractHold {
     /** Submits the one release of this hold, again if an earlier call has failed to do so. */
     Operation<Void> startRelease(Trace trace) {
         finishByRelease();
-        release.compareAndSet(null, new Release(this, spec.releasesInBackground && !isReentered, trace));
+        boolean isBackground = spec.releasesInBackground && !isReentered && !isCompleted();
+        release.compareAndSet(null, new Release(this, isBackground, trace));
         return release.get().launch();
     }
 

@@ -6,11 +6,13 @@ import io.github.lockd.Hold;
 import io.github.lockd.HoldFunction;
 import io.github.lockd.LockLostException;
 import io.github.lockd.LockdException;
+import io.github.lockd.MissedException;
 import io.github.lockd.NamedLock;
 import io.github.lockd.WorkResult;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Log;
+import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.util.Threads;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.Objects;
@@ -37,28 +39,58 @@ final class Tasks {
         Interrupter interrupter = Interrupter.start(hold);
         try {
             T value;
+            CompletableFuture<?> work;
+            boolean isPending;
             try {
                 value = Scope.call(hold, function);
+                work = representsWork(value) ? completionOf(value) : null;
+                isPending = work != null && !work.isDone();
+                if (!isPending && hold.run != null) {
+                    throwIfSignaled(hold);
+                }
             } catch (Throwable failure) {
                 boolean hasStopped = hold.isStoppingLeader() && isSignal(failure);
                 hold.setDefaultResult(hasStopped ? WorkResult.Outcome.INTERRUPTED : outcomeOf(failure));
                 finish(hold, interrupter, failure);
                 throw failure;
             }
-            if (representsWork(value)) {
-                CompletableFuture<?> work = completionOf(value);
-                if (!work.isDone()) {
-                    interrupter.detach();
-                    return continueAsync(hold, value, work);
-                }
-                work.whenComplete((result, error) -> hold.setDefaultResult(outcomeOf(unwrap(error))));
+            if (isPending) {
+                interrupter.detach();
+                return continueAsync(hold, value, work);
             }
-            hold.setDefaultResult(WorkResult.Outcome.SUCCEEDED);
+            Throwable workError = work == null ? null : work.handle((result, error) -> unwrap(error)).join();
+            hold.setDefaultResult(outcomeOf(workError));
             finish(hold, interrupter, null);
+            if (workError == null && hidesFailure(hold)) {
+                throw missed(hold);
+            }
             return value;
         } finally {
             interrupter.hasLeft = true;
         }
+    }
+
+    /** Fails a run that has returned after a signal to stop, because it may have stopped early. */
+    private static void throwIfSignaled(SessionHold hold) throws InterruptedException {
+        if (!hold.isHeld()) {
+            return; // the release reports a loss
+        }
+        if (Clock.hasPassed(hold.deadline())) {
+            throw hold.deadlineError();
+        }
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+    }
+
+    /** Returns whether a normal return of the wrapper would wrongly imply a success. */
+    private static boolean hidesFailure(SessionHold hold) {
+        return hold.spec.isRunOnce && hold.spec.schedule != null && !hold.isCompleted();
+    }
+
+    private static MissedException missed(SessionHold hold) {
+        return new MissedException("the job " + Text.quote(hold.name()) + " has returned without a success, "
+                + "because it set another result or released its lock", "");
     }
 
     /** Returns whether a value is a future, other than one for a delayed or periodic task. */
@@ -115,7 +147,7 @@ final class Tasks {
             return (T) result;
         }
         releaseAfter(hold, work, (value, error) -> {
-            if (hold.loss() != null) {
+            if (error != null && (hold.loss() != null || !work.isCompletedExceptionally())) {
                 Log.warn(error.getMessage());
             }
         });
@@ -129,12 +161,20 @@ final class Tasks {
     static void finish(SessionHold hold, Interrupter interrupter, Throwable failure) {
         boolean hasFailedToStop = failure != null && hold.isStoppingLeader() && !isSignal(failure);
         boolean wasInterrupted = interrupter.stop();
+        LockdException releaseError = null;
         try {
             hold.release();
         } catch (LockdException e) {
-            warnUnlessLost(e);
+            releaseError = e;
         }
         interrupter.unwatch();
+        if (failure == null && hold.isCompleted()) {
+            if (releaseError != null) {
+                throw releaseError;
+            }
+            return;
+        }
+        warnUnlessLost(releaseError);
         End end = hold.loss() == null ? interrupter.cause() : hold.loss();
         boolean isLate = failure instanceof InterruptedException && Clock.hasPassed(hold.deadline());
         if ((end == null && !isLate) || failure instanceof Error || hasFailedToStop) {
@@ -184,11 +224,21 @@ final class Tasks {
         work.whenComplete((value, error) -> {
             Throwable failure = unwrap(error);
             hold.setDefaultResult(outcomeOf(failure));
-            hold.releaseAsync().whenComplete((released, releaseError) -> {
-                warnUnlessLost(unwrap(releaseError));
-                then.accept(value, hold.loss() == null ? failure : lossOf(hold, hold.loss(), failure));
-            });
+            hold.releaseAsync().whenComplete((released, releaseError) ->
+                    then.accept(value, errorOf(hold, failure, unwrap(releaseError))));
         });
+    }
+
+    /** Returns the error for the caller of asynchronous work. All three errors may be null. */
+    private static Throwable errorOf(SessionHold hold, Throwable failure, Throwable releaseError) {
+        if (failure == null && hold.isCompleted()) {
+            return releaseError;
+        }
+        warnUnlessLost(releaseError);
+        if (hold.loss() != null) {
+            return lossOf(hold, hold.loss(), failure);
+        }
+        return failure == null && hidesFailure(hold) ? missed(hold) : failure;
     }
 
     /** The work has finished under a valid hold, so an unconfirmed release does not fail it. */

@@ -7,7 +7,9 @@ import io.github.lockd.internal.config.Config;
 import io.github.lockd.internal.config.EndpointList;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Latch;
+import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
+import io.github.lockd.internal.wire.Request;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 import java.util.function.Predicate;
@@ -45,6 +47,12 @@ public final class TestHook {
             }
             return true;
         });
+    }
+
+    /** Removes a job and its periods from the cluster, and returns whether there was one. */
+    public static boolean forgetJob(Client client, String name) throws InterruptedException {
+        return new Exchange<>(client.engine, "forget the job", name, Trace.NONE, Request.forgetJob(name),
+                answer -> answer.code() == Codes.OK).run();
     }
 
     /** Closes a client without waiting for its tasks or for the cluster. */

@@ -5,6 +5,8 @@ import io.github.lockd.BreakOptions;
 import io.github.lockd.LockInfo;
 import io.github.lockd.LockSummary;
 import io.github.lockd.LockdClient;
+import io.github.lockd.internal.Client;
+import io.github.lockd.internal.TestHook;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Text;
 import java.time.Duration;
@@ -47,13 +49,23 @@ record Breaker(LockdClient operator, ClientGroup clients, OutageProxy proxy) {
             for (LockInfo.Holder holder : holders) {
                 found |= end(name, holder.token());
             }
-            if (found) {
+            if (found || (holders.isEmpty() && forgetFinishedJob(name))) {
                 return;
             }
         } while (!expired);
         List<String> inUse = operator.list("", "", MAX_LISTED_LOCKS).stream().map(LockSummary::name).toList();
         throw new AssertionError("the code under test did not hold " + Text.quote(name) + " within "
                 + Text.duration(limit) + "; locks in use: " + inUse);
+    }
+
+    /** Forgets the periods of a job that is not running, and returns whether there was one. */
+    private boolean forgetFinishedJob(String name) throws InterruptedException {
+        // The first run of a job can start between the two checks.
+        return isFree(name) && TestHook.forgetJob((Client) operator, name) && isFree(name);
+    }
+
+    private boolean isFree(String name) throws InterruptedException {
+        return operator.inspect(name).map(lock -> lock.holders().isEmpty()).orElse(true);
     }
 
     /**

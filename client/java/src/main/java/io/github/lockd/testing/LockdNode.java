@@ -136,7 +136,8 @@ public final class LockdNode implements AutoCloseable {
 
     /**
      * Waits until the code under test holds a lock, lease or leadership, and then breaks its holds
-     * of that name. It also ends the minimum hold of a finished job, so that the job can run again.
+     * of that name. It also ends a minimum hold. If the lock is that of a finished job, the call
+     * instead forgets the job's periods, so that the job can run again.
      *
      * <p>When the call returns, a holder in this JVM has lost the lock, and the node has freed it.
      * After {@link #disconnect}, the holder loses its whole session, as it would after its TTL.

@@ -162,6 +162,8 @@ public final class Driver {
         boolean hasSlotCount = request.has("count") && !request.text("op").equals("burst");
         lock = hasSlotCount ? lock.slotCount((int) request.number("count")) : lock;
         lock = request.has("wait_ms") ? lock.maxWait(request.millis("wait_ms")) : lock;
+        lock = request.has("every") ? lock.every(request.text("every")) : lock;
+        lock = request.has("attempts") ? lock.attempts((int) request.number("attempts")) : lock;
         lock = request.has("retry_failed") ? lock.retryFailed() : lock;
         lock = request.has("expect_every_ms") ? lock.expectEvery(request.millis("expect_every_ms")) : lock;
         lock = request.has("at_most_ms") ? lock.atMost(request.millis("at_most_ms")) : lock;

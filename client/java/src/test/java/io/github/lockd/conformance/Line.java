@@ -10,6 +10,7 @@ import io.github.lockd.ErrorCode;
 import io.github.lockd.ErrorKind;
 import io.github.lockd.Leader;
 import io.github.lockd.LockLostException;
+import io.github.lockd.MissedException;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.Origin;
 import io.github.lockd.RejectedException;
@@ -116,6 +117,8 @@ final class Line {
             put("error", isLease ? "not-held" : cause).putBreak(lost.breakInfo());
         } else if (error instanceof SkippedException) {
             put("error", "skipped");
+        } else if (error instanceof MissedException missed) {
+            put("error", "missed").put("identity", missed.holder().orElse(""));
         } else if (error instanceof NotAcquiredException refused) {
             put("error", "not-acquired").put("identity", refused.holder().orElse(""));
         } else if (error instanceof RejectedException rejected && rejected.code() == ErrorCode.BEING_BROKEN) {

@@ -88,7 +88,14 @@ class LockdNodeTest {
     }
 
     @Test
-    void loseEndsAMinimumHold(LockdNode node, LockdClient client) {
+    void loseEndsAMinimumHold(LockdNode node, LockdClient client) throws Exception {
+        client.getLock("a").minHold(HOUR).acquire().release();
+        node.lose("a");
+        assertTrue(client.getLock("a").tryAcquire().isPresent());
+    }
+
+    @Test
+    void loseLetsAFinishedJobRunAgain(LockdNode node, LockdClient client) {
         RunOnce job = client.runOnce("a", HOUR);
         assertTrue(job.run(hold -> {}));
         assertFalse(job.run(hold -> {}));

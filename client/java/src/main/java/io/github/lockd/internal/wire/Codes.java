@@ -1,6 +1,7 @@
 package io.github.lockd.internal.wire;
 
 import io.github.lockd.ErrorCode;
+import io.github.lockd.MissedException;
 import io.github.lockd.RejectedException;
 import io.github.lockd.internal.util.Text;
 
@@ -25,6 +26,8 @@ public final class Codes {
     public static final int DISK_FULL = 108;
     public static final int NO_LEADER = 109;
 
+    private static final int FIRST_MISSED = 28;
+    private static final int LAST_MISSED = 33;
     private static final int FIRST_RETRYABLE = 107;
     private static final int LAST_RETRYABLE = 113;
 
@@ -33,6 +36,25 @@ public final class Codes {
     /** Returns whether a request that failed with the code can succeed later or on another node. */
     public static boolean isRetryable(int code) {
         return code >= FIRST_RETRYABLE && code <= LAST_RETRYABLE;
+    }
+
+    /** Returns whether the code means that the period of a job has not succeeded. */
+    public static boolean isMissed(int code) {
+        return code >= FIRST_MISSED && code <= LAST_MISSED;
+    }
+
+    /** Returns the exception for a code that {@link #isMissed}. {@code holder} may be empty. */
+    public static MissedException missed(String subject, int code, String holder) {
+        String cause = switch (code) {
+            case 28 -> "the job has failed in this period, and this call cannot retry it";
+            case 29 -> "other work, or the run of another period, holds the job's lock";
+            case 30 -> "this period's run is still in progress";
+            case 31 -> "the period has ended without a success, or this host's clock is behind";
+            case 32 -> "the period has not begun, so this host's clock is ahead of the cluster's";
+            default -> "the cluster's job table is full; remove unused jobs with \"lockd jobs forget\"";
+        };
+        String suffix = holder.isEmpty() ? "" : " (held by " + Text.quote(holder) + ")";
+        return new MissedException(subject + ": " + cause + suffix, holder);
     }
 
     /** Returns the exception for a final code. {@code detail} may be empty. */

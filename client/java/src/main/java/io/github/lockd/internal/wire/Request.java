@@ -9,6 +9,7 @@ import io.github.lockd.internal.config.Identity;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Ids;
 import io.github.lockd.internal.util.Text;
+import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -77,18 +78,36 @@ public final class Request {
     }
 
     public static Request acquire(Acquire a) {
-        // These options change the grant, so they are not droppable.
+        List<Object> options = grantOptions(a.job);
+        int plainType = a.minHold == 0 ? 0x12 : 0x1d;
+        int type = options.isEmpty() ? plainType : 0x2d;
+        if (a.job.startedAt > 0) {
+            options.add(option(10, a.job.startedAt, NO_DATA));
+        }
+        return new Request(type, a.names, a.mode.ordinal(), a.slots, a.maxWait, a.owner, a.reentrant, a.lockDelay,
+                a.lease, a.leaseTtl, a.value.bytes(), a.metadata, a.priority, a.slotCount, a.parent, a.minHold,
+                options.isEmpty() ? null : options);
+    }
+
+    /** Returns the options that change the grant, and so are not droppable. */
+    private static List<Object> grantOptions(Job job) {
         List<Object> options = new ArrayList<>();
-        if (a.retriesFailed) {
+        if (job.retriesFailed) {
             options.add(List.of(7, 1, NO_DATA, false));
         }
-        if (a.jobInterval > 0) {
-            options.add(List.of(8, a.jobInterval / Clock.MILLISECOND, NO_DATA, false));
+        if (job.interval > 0) {
+            options.add(List.of(8, job.interval / Clock.MILLISECOND, NO_DATA, false));
         }
-        int plainType = a.minHold == 0 ? 0x12 : 0x1d;
-        return new Request(options.isEmpty() ? plainType : 0x2d, a.names, a.mode.ordinal(), a.slots, a.maxWait, a.owner,
-                a.reentrant, a.lockDelay, a.lease, a.leaseTtl, a.value.bytes(), a.metadata, a.priority, a.slotCount,
-                a.parent, a.minHold, options.isEmpty() ? null : options);
+        if (job.schedule != null) {
+            options.add(List.of(11, 0, job.schedule.getBytes(StandardCharsets.UTF_8), false));
+        }
+        if (job.attempts > 0) {
+            options.add(List.of(12, job.attempts, NO_DATA, false));
+        }
+        if (job.completed > 0) {
+            options.add(List.of(13, job.completed, NO_DATA, false));
+        }
+        return options;
     }
 
     public static Request release(String name, long token, WorkResult result, boolean lost) {
@@ -133,6 +152,10 @@ public final class Request {
         return new Request(0x1c, target);
     }
 
+    public static Request forgetJob(String name) {
+        return new Request(0x30, name);
+    }
+
     public static Request checkTokens(String name, List<Long> tokens) {
         return new Request(0x20, tokens.stream().map(token -> List.of(name, token)).toList());
     }
@@ -167,7 +190,7 @@ public final class Request {
         return options;
     }
 
-    /** Returns a droppable option, as the protocol recommends for a request that frees a lock. */
+    /** Returns a droppable option, which a node that lacks it ignores. */
     private static List<Object> option(int tag, long number, byte[] data) {
         return List.of(tag, number, data, true);
     }
@@ -181,5 +204,17 @@ public final class Request {
     /** The fields of an Acquire. Durations are nanoseconds, and {@code metadata} may be null. */
     public record Acquire(List<String> names, LockMode mode, int slots, long maxWait, long owner, boolean reentrant,
             long lockDelay, UUID lease, long leaseTtl, Value value, byte[] metadata, int priority, int slotCount,
-            long parent, long minHold, boolean retriesFailed, long jobInterval) {}
+            long parent, long minHold, Job job) {}
+
+    /**
+     * The options of an Acquire that concern a job. Zero and null mean none.
+     *
+     * @param interval the expected interval in nanoseconds
+     * @param startedAt a Unix time in milliseconds
+     * @param completed the token of a run that has succeeded
+     */
+    public record Job(boolean retriesFailed, long interval, long startedAt, String schedule, int attempts,
+            long completed) {
+        public static final Job NONE = new Job(false, 0, 0, null, 0, 0);
+    }
 }
