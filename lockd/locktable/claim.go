@@ -64,6 +64,11 @@ func (t *Table) checkClaim(name string, c *claim, o *Options) Code {
 	g := t.ledgers.byName[name]
 	switch {
 	case !c.hasPeriod():
+		// The report of a run that did not start has no minimum hold time, but must not hide a success.
+		start := cmp.Or(o.StartedAt, o.UnixMilli)
+		if o.NotStarted && g.verdict(&claim{period: Period{Start: start, End: start + 1}}) == Skipped {
+			return Skipped
+		}
 	case !c.isScheduled:
 		if g == nil && t.ledgers.expiring >= locktypes.MaxJobs {
 			return JobTableFull

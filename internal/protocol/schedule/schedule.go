@@ -1,6 +1,8 @@
 package schedule
 
 import (
+	"cmp"
+	"sync/atomic"
 	"time"
 
 	"github.com/netresearch/go-cron"
@@ -18,6 +20,8 @@ type Schedule struct {
 	// zone is nil if the schedule names none. If it differs from spec.Location, spec computes
 	// readings of a wall clock, which are represented as times in UTC.
 	zone *time.Location
+	// known has the last results of PeriodAt, because a list of jobs needs the same few repeatedly.
+	known atomic.Pointer[[4]locktypes.Period]
 }
 
 // HasZone reports whether s names a time zone. Otherwise, its periods may not begin at the time at
@@ -36,11 +40,19 @@ func (s *Schedule) RunPeriod(t time.Time) (locktypes.Period, bool) {
 
 // PeriodAt returns the period that contains t. Its second result is that of [Schedule.RunPeriod].
 func (s *Schedule) PeriodAt(t time.Time) (locktypes.Period, bool) {
+	known := cmp.Or(s.known.Load(), &[4]locktypes.Period{})
+	for _, p := range known {
+		if int64(p.Start) <= t.UnixMilli() && t.UnixMilli() < int64(p.End) {
+			return p, true
+		}
+	}
 	start, end := s.bounds(t.Truncate(time.Second))
 	if start.Unix() <= 0 || !end.After(t) {
 		return locktypes.Period{}, false
 	}
-	return locktypes.Period{Start: uint64(start.UnixMilli()), End: uint64(end.UnixMilli())}, true
+	p := locktypes.Period{Start: uint64(start.UnixMilli()), End: uint64(end.UnixMilli())}
+	s.known.Store(&[...]locktypes.Period{p, known[0], known[1], known[2]})
+	return p, true
 }
 
 func (s *Schedule) bounds(t time.Time) (start, end time.Time) {

@@ -42,7 +42,9 @@ func TestRunPeriod(t *testing.T) {
 		{"@every 1s", "2027-01-10 12:34:00", "2027-01-10 12:34:00", "2027-01-10 12:34:01"},
 	} {
 		at, _ := time.Parse(layout, test.at)
-		p, ok := mustParse(t, test.schedule).RunPeriod(at)
+		s := mustParse(t, test.schedule)
+		s.Forget()
+		p, ok := s.RunPeriod(at)
 		format := func(ms uint64) string { return time.UnixMilli(int64(ms)).UTC().Format(layout) }
 		if !ok || format(p.Start) != test.start || format(p.End) != test.end {
 			t.Errorf("%q at %s: got %s to %s, want %s to %s",
@@ -66,6 +68,7 @@ func TestPeriodsDivideTheYear(t *testing.T) {
 				return time.UnixMilli(int64(periodEnd))
 			}
 			for at := start; !at.After(start.AddDate(1, 0, 0)); at = next(at, previous.End) {
+				s.Forget()
 				p, ok := s.PeriodAt(at)
 				ms := uint64(at.UnixMilli())
 				if !ok || ms < p.Start || ms >= p.End || (p != previous && p.Start != previous.End) {
