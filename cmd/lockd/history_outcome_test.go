@@ -75,6 +75,7 @@ func TestLongestWaitNamesItsCause(t *testing.T) {
 	gaveUp.FailedWaits = []client.FailedWait{
 		{Person: waiter.Person, Name: "x", Began: secondOfDay(10), Ended: waiter.Began},
 		{Person: standby.Person, Name: "x", Began: secondOfDay(0), Ended: secondOfDay(60), Outcome: "skipped"},
+		{Person: standby.Person, Name: "x", Began: secondOfDay(0), Ended: secondOfDay(70), Outcome: "period over"},
 	}
 	const start = `longest wait: w waited 20s for "x" at 2000-01-01 00:00:10, blocked by `
 	for name, test := range map[string]struct {

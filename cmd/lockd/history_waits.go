@@ -12,7 +12,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (
@@ -28,7 +27,7 @@ type pastWait struct {
 	name, client string
 	token        uint64 // token of the grant; 0 for a failed wait
 	isKnown      bool   // the duration was recorded
-	isStandby    bool   // a candidate in an election or a skipped standby, which waits by design
+	isStandby    bool   // a candidate in an election or the standby of a job, which waits by design
 }
 
 func waitOf(r *client.HoldRecord) pastWait {
@@ -42,7 +41,7 @@ func failedWaitOf(w *client.FailedWait) pastWait {
 	return pastWait{
 		Period: client.Period{From: w.Began, To: w.Ended}, name: w.Name,
 		client: formatClient(w.Person, w.Origin), isKnown: true,
-		isStandby: w.Origin.Candidate || w.Outcome == locktable.Skipped.String(),
+		isStandby: w.Origin.Candidate || apitypes.IsStandbyOutcome(w.Outcome),
 	}
 }
 

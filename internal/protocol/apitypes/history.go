@@ -4,6 +4,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // History is the JSON form of [client.History].
@@ -106,6 +107,7 @@ type FailedWait struct {
 	StartedMillis int64  `json:"began_ms"` // Unix time
 	EndedMillis   int64  `json:"ended_ms"` // Unix time
 	Outcome       string `json:"outcome"`
+	Standby       bool   `json:"standby,omitempty"` // see [IsStandbyOutcome]
 }
 
 // NewHistory converts a history to its JSON type.
@@ -149,6 +151,7 @@ func NewHistory(h client.History) History {
 			Name: w.Name, ClientInfo: NewClientInfo(w.Person, w.Session, w.Mode), Origin: Origin(w.Origin),
 			StartedAt: FormatTime(w.Began), EndedAt: FormatTime(w.Ended),
 			StartedMillis: w.Began.UnixMilli(), EndedMillis: w.Ended.UnixMilli(), Outcome: w.Outcome,
+			Standby: IsStandbyOutcome(w.Outcome),
 		})
 	}
 	return out
@@ -182,6 +185,16 @@ func newPastHold(r *client.HoldRecord) PastHold {
 		hold.EndReason = r.How.String()
 	}
 	return hold
+}
+
+// IsStandbyOutcome reports whether the outcome of a failed wait is that of a job's standby.
+func IsStandbyOutcome(outcome string) bool {
+	for code := wire.Skipped; code.EndsStandby(); code++ {
+		if outcome == code.String() {
+			return true
+		}
+	}
+	return false
 }
 
 // WorkTime returns the duration of the work under a hold, without its minimum hold time. It returns

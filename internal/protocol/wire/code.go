@@ -140,6 +140,10 @@ func (c Code) RetryPolicy() RetryPolicy {
 // log.
 func (c Code) IsFailure() bool { return c >= Malformed }
 
+// EndsStandby reports whether c ends the request for a run of a job without a grant. Such a request
+// waits by design, so its wait is not contention.
+func (c Code) EndsStandby() bool { return Skipped <= c && c <= JobTableFull }
+
 // String returns the name of the code.
 func (c Code) String() string {
 	if info, ok := codes[c]; ok {

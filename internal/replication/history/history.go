@@ -81,12 +81,21 @@ func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 		case locktable.WaitStarted:
 			l.setWaiting(e.Name, clock, t.Queued(e.Name), t)
 		case locktable.WaitFailed:
-			stats := l.setWaiting(e.Name, clock, t.Queued(e.Name), t)
-			if e.Code != locktable.Skipped {
-				stats.addWait(e.At - e.Since)
-			}
+			l.endWait(e, clock, t)
 		default: // other events change neither holders nor waiters
 		}
+	}
+}
+
+// endWait records a wait that has failed. A standby alone creates no statistics, because thousands
+// of jobs would displace those of the contended locks.
+func (l *Log) endWait(e *locktable.Event, now time.Duration, t Table) {
+	waiting := t.Queued(e.Name)
+	switch {
+	case !wasStandby(e):
+		l.setWaiting(e.Name, now, waiting, t).addWait(e.At - e.Since)
+	case waiting > 0 || l.waits.byName[e.Name] != nil:
+		l.setWaiting(e.Name, now, waiting, t)
 	}
 }
 

@@ -1,6 +1,8 @@
 package history
 
 import (
+	"slices"
+
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -10,6 +12,9 @@ import (
 type standbys struct {
 	byName map[string]int
 	total  int
+	// granted lists the locks that the latest entry has granted to a standby. The event of a grant
+	// does not show that.
+	granted []string
 }
 
 // set records the number of waiters of an election or job.
@@ -29,7 +34,12 @@ func (s *standbys) set(name string, waiting int) {
 func (s *standbys) includes(e *locktable.Event) bool {
 	hasWaited := e.Kind == locktable.WaitStarted || e.Kind == locktable.WaitFailed || e.Waited > 0
 	isQueuedStandby := e.Standby && e.Kind == locktable.WaitStarted
-	return s.byName[e.Name] > 0 || isQueuedStandby || (hasWaited && wire.IsCandidate(e.Metadata))
+	isGrantedStandby := e.Kind == locktable.HoldStarted && slices.Contains(s.granted, e.Name)
+	return s.byName[e.Name] > 0 || isQueuedStandby || isGrantedStandby ||
+		(hasWaited && wire.IsCandidate(e.Metadata))
 }
+
+// wasStandby reports whether the failed wait e was that of a job's standby.
+func wasStandby(e *locktable.Event) bool { return e.Standby || wire.Code(e.Code).EndsStandby() }
 
 func isStandby(w *locktable.Waiter) bool { return w.Standby || wire.IsCandidate(w.Metadata) }

@@ -91,6 +91,7 @@ func (l *Log) Count(t Table, events []locktable.Event) {
 		return
 	}
 	l.allLocks.advance(t.Clock())
+	l.standbys.granted = l.standbys.granted[:0]
 	for i := range events {
 		switch e := &events[i]; {
 		case e.Kind == locktable.HoldEnded:
@@ -98,9 +99,12 @@ func (l *Log) Count(t Table, events []locktable.Event) {
 			l.standbys.set(e.Name, 0)
 		case l.standbys.includes(e):
 			l.standbys.set(e.Name, t.Queued(e.Name))
+			if e.Kind == locktable.HoldStarted {
+				l.standbys.granted = append(l.standbys.granted, e.Name)
+			}
 		case e.Kind == locktable.HoldStarted:
 			l.allLocks.addWait(e.Waited)
-		case e.Kind == locktable.WaitFailed:
+		case e.Kind == locktable.WaitFailed && !wasStandby(e):
 			l.allLocks.addWait(e.At - e.Since)
 		}
 	}

@@ -128,7 +128,7 @@ func TestBusyLockIsSummarized(t *testing.T) {
 			n.hold("hot", 200*time.Millisecond, locktable.Released)
 			n.commit(locktable.Event{
 				Kind: locktable.WaitFailed, Name: "hot", At: n.clock(), Since: n.clock() - time.Second, Seq: seq,
-				Code: locktable.Skipped,
+				Code: locktable.Skipped + locktable.Code(seq%7), // every outcome of a standby
 			})
 		}
 		n.hold("hot", time.Millisecond, locktable.Expired)
@@ -145,9 +145,14 @@ func TestBusyLockIsSummarized(t *testing.T) {
 		}
 		if len(got.Holds) != historystore.MaxPerMinute+2 || len(got.FailedWaits) != historystore.MaxPerMinute ||
 			len(got.WaitSummaries) != 1 || got.WaitSummaries[0].Count != summarized ||
-			got.WaitSummaries[0].Longest != 0 { // a skipped standby is not contention
+			got.WaitSummaries[0].Longest != 0 { // a standby is not contention
 			t.Errorf("got %d holds, %d waits and wait summaries %+v",
 				len(got.Holds), len(got.FailedWaits), got.WaitSummaries)
+		}
+		for _, w := range got.FailedWaits {
+			if want := locktable.Skipped + locktable.Code(w.Seq%7); w.Outcome != want {
+				t.Errorf("wait %d has the outcome %d, want %d", w.Seq, w.Outcome, want)
+			}
 		}
 	})
 }

@@ -3,6 +3,7 @@ package historystore
 import (
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -53,7 +54,7 @@ func (s *summarizer) absorb(r *Record, clock time.Duration) bool {
 		s.open = append(s.open, Record{Kind: s.kind, Name: r.Name, EndReason: r.EndReason, Minute: s.minute})
 	}
 	d := r.Ended.Sub(r.Began)
-	if r.Outcome == locktable.Skipped { // readers take the durations of a summary for contention
+	if wire.Code(r.Outcome).EndsStandby() { // readers take the durations of a summary for contention
 		d = 0
 	}
 	s.open[count.open].merge(&Record{
