@@ -64,9 +64,12 @@ type AuditOptions struct {
 	MinHold   int64  `json:"min_hold_ms,omitempty"`
 	After     int64  `json:"after_ms,omitempty"` // delay of a delayed release
 
-	RetryFailed bool  `json:"retry_failed,omitempty"`
-	ExpectEvery int64 `json:"expect_every_ms,omitempty"`
-	NotStarted  bool  `json:"not_started,omitempty"`
+	Every       string `json:"every,omitempty"` // schedule of a job
+	Attempts    uint32 `json:"attempts,omitempty"`
+	Completed   uint64 `json:"completed_token,omitempty"` // the request only reports this run's success
+	RetryFailed bool   `json:"retry_failed,omitempty"`
+	ExpectEvery int64  `json:"expect_every_ms,omitempty"`
+	NotStarted  bool   `json:"not_started,omitempty"`
 
 	Grace       int64  `json:"grace_ms,omitempty"` // grace period of a break or session
 	Now         bool   `json:"now,omitempty"`      // the break has no grace period

@@ -24,6 +24,9 @@ type AuditOptions struct {
 	MinHold   int64
 	After     int64
 
+	Every       string
+	Attempts    uint32
+	Completed   uint64
 	RetryFailed bool
 	ExpectEvery int64
 	NotStarted  bool
@@ -70,6 +73,9 @@ func acquireOptions(m *wire.Acquire) AuditOptions {
 		MinHold:   m.MinHold.Milliseconds(),
 	}
 	job, _ := parseOptions(m.Options) // setOptions rejects an invalid list
+	o.Every = job.Every
+	o.Attempts = job.Attempts
+	o.Completed = job.Completed
 	o.RetryFailed = job.RetryFailed
 	o.ExpectEvery = job.ExpectEvery.Milliseconds()
 	o.NotStarted = job.NotStarted
