@@ -257,8 +257,8 @@ type Config struct {
 	// TracerProvider creates the node's spans. If it is nil, tracing is disabled.
 	TracerProvider trace.TracerProvider
 
-	// MeterProvider creates the node's metrics. If it is nil, metrics are disabled. A completely
-	// full job table needs a cardinality limit above 2,000, which is the SDK's default.
+	// MeterProvider creates the node's metrics. If it is nil, metrics are disabled. Its
+	// cardinality limit, 2,000 by default, must exceed the number of jobs, which can reach 51,000.
 	MeterProvider metric.MeterProvider
 
 	// Metrics, if non-nil, serves /metrics on the HTTP port.

@@ -19,7 +19,7 @@ func enableMetrics(config *lockd.Config) error {
 		return fmt.Errorf("create Prometheus exporter: %w", err)
 	}
 	// The default limit of 2,000 series per metric is too low for a full job table.
-	config.MeterProvider = metric.NewMeterProvider(metric.WithReader(exporter), metric.WithCardinalityLimit(4000))
+	config.MeterProvider = metric.NewMeterProvider(metric.WithReader(exporter), metric.WithCardinalityLimit(52_000))
 	config.Metrics = promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 	return nil
 }

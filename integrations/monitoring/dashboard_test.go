@@ -95,17 +95,35 @@ func (m metric) panel() panel {
 		"gauge":     gaugePanel,
 	}[m.kind]
 	labels := append([]string{"instance"}, m.labels...)
-	if strings.HasPrefix(m.name, "lockd_job_") && len(m.labels) > 0 { // a line per job and node would be unreadable
-		labels = m.labels
+	if strings.HasPrefix(m.name, "lockd_job_") && len(m.labels) > 0 {
+		return m.jobPanel()
 	}
 	p := newPanel(m.name, m.name, labels...)
 	p.description = m.description
-	switch {
-	case m.name == "lockd_job_due_timestamp_seconds":
-		p.title, p.query = "Time until "+p.title, p.query+" - time()"
-	case strings.HasSuffix(m.name, "_timestamp_seconds"):
+	if strings.HasSuffix(m.name, "_timestamp_seconds") {
 		p.title, p.query = "Age of "+p.title, "time() - "+p.query
 	}
+	return p
+}
+
+// jobPanel returns the panel of a metric with a series per job. Thousands of lines would be
+// unreadable, so it counts the jobs or shows only the most urgent ones.
+func (m metric) jobPanel() panel {
+	p := gaugePanel(m.name, m.name, "lockd_lock_name")
+	switch m.name {
+	case "lockd_job_due_timestamp_seconds":
+		p.title, p.query = "Time until "+p.title+" (next 20)", "bottomk(20, "+p.query+" - time())"
+	case "lockd_job_last_success_timestamp_seconds":
+		p.title, p.query = "Age of "+p.title+" (oldest 20)", "topk(20, time() - "+p.query+")"
+	case "lockd_job_missed_timestamp_seconds":
+		p.title, p.query = "Age of "+p.title+" (newest 20)", "bottomk(20, time() - "+p.query+")"
+	default:
+		label := m.labels[len(m.labels)-1]
+		perJob := gaugePanel(m.name, m.name, "lockd_lock_name", label).query
+		p = gaugePanel("Jobs by "+m.name, m.name, label)
+		p.query = fmt.Sprintf("count by (%s) (%s)", label, perJob)
+	}
+	p.description = m.description
 	return p
 }
 

@@ -231,15 +231,20 @@ groups:
           description: Check the clocks and save a new backup. To restore an earlier one, pass the last value of `lockd_token_floor` as `--token-floor`.
 
       # A node that is cut off from the leader has an outdated job table.
+      # With a schedule, a failure counts only in its own period.
       - alert: LockdJobFailed
-        expr: max by (job, lockd_lock_name) (lockd_job_last_outcome{lockd_outcome=~"failed|interrupted"} and on (job, instance) lockd_raft_has_leader == 1)
+        expr: >-
+          max by (job, lockd_lock_name) (
+          lockd_job_last_outcome{lockd_outcome=~"failed|interrupted"} and on (job, instance) lockd_raft_has_leader == 1
+          unless on (job, instance, lockd_lock_name) lockd_job_status{lockd_schedule!="", lockd_status!~"failed|interrupted"}
+          )
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: The last run of a job failed or was interrupted.
           description: Run `lockd jobs` for the host and the cause.
 
-      # The second half covers jobs without a due time, which have no interval and have only failed.
+      # The first two terms cover jobs without a schedule. Those that have no interval and have only failed lack a due time.
       - alert: LockdJobNotSucceeding
         expr: >-
           time() - (
@@ -247,18 +252,47 @@ groups:
           or
           max by (job, lockd_lock_name) (lockd_job_last_success_timestamp_seconds and on (job, instance) lockd_raft_has_leader == 1) + 26 * 3600
           ) > 0
+          unless on (job, lockd_lock_name) (lockd_job_status{lockd_schedule!=""} and on (job, instance) lockd_raft_has_leader == 1)
+          or
+          max by (job, lockd_lock_name) (lockd_job_status{lockd_schedule!="", lockd_status="overdue"} and on (job, instance) lockd_raft_has_leader == 1)
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A job has not succeeded within its expected interval.
-          description: Run `lockd jobs` to see whether it fails, hangs or is no longer started. Retire a job with `lockd jobs forget NAME`.
+          summary: A job is overdue. It has not started on schedule, or has not succeeded within its expected interval.
+          description: Run `lockd why NAME`, and check the job's scheduler. Retire a job with `lockd jobs forget NAME`.
+
+      # The alert lasts until the next success, and at least 15 minutes, so that it catches one period of a frequent job.
+      - alert: LockdJobMissed
+        expr: >-
+          max by (job, lockd_lock_name) (
+          (
+          time() - lockd_job_missed_timestamp_seconds < 15 * 60
+          or
+          lockd_job_missed_timestamp_seconds unless lockd_job_last_success_timestamp_seconds >= lockd_job_missed_timestamp_seconds
+          or
+          lockd_job_status{lockd_status="missed"}
+          ) and on (job, instance) lockd_raft_has_leader == 1
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A period of a job ended without a success.
+          description: Run `lockd why NAME` for the last run, and `lockd history NAME` for the attempts. Retire a job with `lockd jobs forget NAME`.
+
+      - alert: LockdJobHung
+        expr: max by (job, lockd_lock_name) (lockd_job_status{lockd_status="hung"} and on (job, instance) lockd_raft_has_leader == 1)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A run of a job has outlasted its period, and blocks the next run.
+          description: Run `lockd why NAME` to find the process. Limit future runs with `--at-most`.
 
       - alert: LockdJobTableFull
         expr: max by (job) (lockd_job_table_free and on (job, instance) lockd_raft_has_leader == 1) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The job table is full, so some jobs may not be monitored.
+          summary: The job table is full, so new jobs are rejected or not monitored.
           description: Remove retired jobs with `lockd jobs forget NAME`, and keep other locks out of `--job-prefixes`.
 
       - alert: LockdGatewayDown

@@ -342,6 +342,69 @@ tests:
       - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="frequent"}', value: 1}]}
       - {eval_time: 10m, expr: *firing, exp_samples: []}
 
+  - name: a scheduled job is overdue, then misses its period, fails in the next one and recovers
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x60}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 0x60}
+      - {series: 'lockd_job_status{job="lockd", instance="a", lockd_lock_name="x", lockd_schedule="@daily UTC", lockd_status="succeeded"}', values: 1x4 stale _x44 1x10}
+      - {series: 'lockd_job_status{job="lockd", instance="a", lockd_lock_name="x", lockd_schedule="@daily UTC", lockd_status="overdue"}', values: _x5 1x4 stale}
+      - {series: 'lockd_job_status{job="lockd", instance="a", lockd_lock_name="x", lockd_schedule="@daily UTC", lockd_status="missed"}', values: _x10 1x19 stale}
+      - {series: 'lockd_job_status{job="lockd", instance="a", lockd_lock_name="x", lockd_schedule="@daily UTC", lockd_status="failed"}', values: _x30 1x19 stale}
+      - {series: 'lockd_job_due_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="x"}', values: 290x49 90000x10}
+      - {series: 'lockd_job_missed_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="x"}', values: _x10 600x50}
+      - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="x"}', values: 1x49 3000x10}
+      - {series: 'lockd_job_last_outcome{job="lockd", instance="a", lockd_lock_name="x", lockd_outcome="failed"}', values: _x30 1x19 stale}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &jobs 'sum by (alertname, lockd_lock_name) (ALERTS{alertname=~"LockdJob.*", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 6m, expr: *jobs, exp_samples: [{labels: '{alertname="LockdJobNotSucceeding", lockd_lock_name="x"}', value: 1}]}
+      - {eval_time: 11m, expr: *jobs, exp_samples: [{labels: '{alertname="LockdJobMissed", lockd_lock_name="x"}', value: 1}]}
+      - {eval_time: 29m, expr: *jobs, exp_samples: [{labels: '{alertname="LockdJobMissed", lockd_lock_name="x"}', value: 1}]}
+      - {eval_time: 49m, expr: *jobs, exp_samples: [{labels: '{alertname="LockdJobFailed", lockd_lock_name="x"}', value: 1}, {labels: '{alertname="LockdJobMissed", lockd_lock_name="x"}', value: 1}]}
+      - {eval_time: 50m, expr: *jobs, exp_samples: []}
+
+  - name: a weekday job is quiet on Sunday, even if a node without a leader reports it as missed
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 0x20}
+      - {series: 'lockd_job_status{job="lockd", instance="a", lockd_lock_name="x", lockd_schedule="0 3 * * 1-5 UTC", lockd_status="succeeded"}', values: 1x20}
+      - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="x"}', values: -200000x20}
+      - {series: 'lockd_job_missed_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="x"}', values: -900000x20}
+      - {series: 'lockd_job_status{job="lockd", instance="b", lockd_lock_name="x", lockd_schedule="0 3 * * 1-5 UTC", lockd_status="missed"}', values: 1x20}
+      - {series: 'lockd_job_missed_timestamp_seconds{job="lockd", instance="b", lockd_lock_name="x"}', values: 60x20}
+    promql_expr_test:
+      - {eval_time: 10m, expr: *jobs, exp_samples: []}
+
+  - name: a frequent job misses one period between two scrapes
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x30}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 0x30}
+      - {series: 'lockd_job_status{job="lockd", instance="a", lockd_lock_name="x", lockd_schedule="10s", lockd_status="succeeded"}', values: 1x30}
+      - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="x"}', values: 0+60x30}
+      - {series: 'lockd_job_missed_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="x"}', values: _x5 270x25}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdJobMissed", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="x"}', value: 1}]}
+      - {eval_time: 19m, expr: *jobs, exp_samples: [{labels: '{alertname="LockdJobMissed", lockd_lock_name="x"}', value: 1}]}
+      - {eval_time: 20m, expr: *jobs, exp_samples: []}
+
+  - name: a retry that follows a failure in an earlier period is quiet until it hangs
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 0x20}
+      - {series: 'lockd_job_status{job="lockd", instance="a", lockd_lock_name="x", lockd_schedule="@daily UTC", lockd_status="running"}', values: 1x9 stale}
+      - {series: 'lockd_job_status{job="lockd", instance="a", lockd_lock_name="x", lockd_schedule="@daily UTC", lockd_status="hung"}', values: _x10 1x10}
+      - {series: 'lockd_job_last_outcome{job="lockd", instance="a", lockd_lock_name="x", lockd_outcome="failed"}', values: 1x20}
+      - {series: 'lockd_job_due_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="x"}', values: 590x20}
+      - {series: 'lockd_job_status{job="lockd", instance="b", lockd_lock_name="y", lockd_schedule="@daily UTC", lockd_status="hung"}', values: 1x20}
+    promql_expr_test:
+      - {eval_time: 10m, expr: *jobs, exp_samples: []}
+      - {eval_time: 11m, expr: 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdJobHung", alertstate="firing"})', exp_samples: [{labels: '{job="lockd", lockd_lock_name="x"}', value: 1}]}
+      - {eval_time: 20m, expr: *jobs, exp_samples: [{labels: '{alertname="LockdJobHung", lockd_lock_name="x"}', value: 1}]}
+
   - name: the job table fills up
     interval: 1m
     input_series:

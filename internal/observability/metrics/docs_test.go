@@ -37,6 +37,11 @@ import (
 // recordAll records a value for every instrument, with every attribute that it can have.
 func recordAll(t *testing.T, m *Metrics) {
 	t.Helper()
+	recordAllWithJobs(t, m, sampleJobs())
+}
+
+func recordAllWithJobs(t *testing.T, m *Metrics, jobs []wire.Job) {
+	t.Helper()
 	errFailed := errors.New("failed")
 	serverEvents, leaderEvents, replicaEvents := m.ServerEvents(), m.LeaderEvents(), m.ReplicaEvents()
 	leaderEvents.Started(1, 0)
@@ -69,7 +74,7 @@ func recordAll(t *testing.T, m *Metrics) {
 	t.Cleanup(history.Close)
 	stop, err := m.Observe(Sources{
 		Table: func(f func(*locktable.Table)) { f(locktable.NewTable()) },
-		Jobs:  sampleJobs,
+		Jobs:  func() []wire.Job { return jobs },
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
 			return raft.Status{Peers: []raft.PeerStatus{{ID: raft.PeerID{Node: 2}}}}, 0, nil
 		},

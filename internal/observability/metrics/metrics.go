@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/metric/noop"
 
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -115,7 +116,7 @@ func CheckPrefixes(field string, prefixes []string) error {
 
 func (m *Metrics) createLockInstruments(b *builder) {
 	m.waitDuration = b.histogram("lockd.lock.wait.duration",
-		"Time from an acquire request to its outcome, in cluster time. Omits skipped standbys. Leader only.",
+		"Time from an acquire request to its outcome, in cluster time. Omits standbys that did not run. Leader only.",
 		longBounds)
 	m.holdDuration = b.histogram("lockd.lock.hold.duration",
 		"Time from a grant to the end of the hold, in cluster time. Leader only.", longBounds)
@@ -188,7 +189,7 @@ func (m *Metrics) Applied(a replica.Applied) {
 		return
 	}
 	for _, t := range a.Timings {
-		if t.Code == locktable.Skipped { // a standby waits for a whole run by design
+		if wire.Code(t.Code).EndsStandby() { // a standby waits for a whole run by design
 			continue
 		}
 		class := m.classOf(t.Name)

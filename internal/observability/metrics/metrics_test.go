@@ -63,6 +63,7 @@ func TestLockMetricsByClass(t *testing.T) {
 		{Name: "jobs/a", Took: 20 * time.Millisecond, Code: locktable.Granted},
 		{Name: "jobs/nightly/b", Took: time.Minute, Code: locktable.TimedOut},
 		{Name: "jobs/a", Took: time.Hour, Code: locktable.Skipped},
+		{Name: "jobs/a", Took: time.Hour, Code: locktable.Code(wire.PeriodOver)},
 		{Name: "jobs/a", Took: 2 * time.Second, How: locktable.Released},
 		{Name: "users/42", Took: time.Hour, How: locktable.Expired},
 	}
@@ -79,8 +80,8 @@ func TestLockMetricsByClass(t *testing.T) {
 		`lockd_lock_hold_duration_seconds_count{lockd_hold_end="released",lockd_lock_class="jobs/"} 1`,
 		`lockd_lock_hold_duration_seconds_sum{lockd_hold_end="expired",lockd_lock_class="other"} 3600`,
 		`lockd_lock_lost_total{lockd_hold_end="expired",lockd_lock_class="other"} 1`)
-	if strings.Contains(text, `lockd_wait_end="skipped"`) {
-		t.Error("metrics contain the wait of a skipped standby")
+	if strings.Contains(text, `lockd_wait_end="skipped"`) || strings.Contains(text, `lockd_wait_end="period over"`) {
+		t.Error("metrics contain the wait of a standby")
 	}
 	if strings.Contains(text, "users/42") {
 		t.Error("metrics contain a lock name")

@@ -17,14 +17,16 @@ import (
 	sdklog "go.opentelemetry.io/otel/sdk/log"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/resource"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
 // scope is the instrumentation scope of exported logs and process spans.
 const scope = "github.com/lockd/lockd"
 
-// maxSeries limits the series of each metric. The SDK's default of 2,000 includes the overflow
-// series, so it is too low for a full job table.
-const maxSeries = 4000
+// maxSeries limits the series of each metric. It allows for a full job table and the SDK's overflow
+// series.
+const maxSeries = locktypes.MaxJobs + locktypes.MaxPrefixJobs + 1
 
 // setMetrics creates a meter provider with a reader for the Prometheus handler, and with
 // pushReaders.
