@@ -91,6 +91,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{"Value size of a gateway's key", byteSize(locktypes.MaxKeyValueLen), wire.Malformed},
 			{"Lock-delay", locktable.MaxLockDelay, wire.Code(locktable.Invalid)},
 			{"Wait timeout, unless unlimited", locktable.MaxWait, wire.Code(locktable.Invalid)},
+			{"Schedule length in bytes", locktypes.MaxScheduleLen, wire.Code(locktable.Invalid)},
+			{"Limit on a job's attempts", locktypes.MaxAttempts, wire.Code(locktable.Invalid)},
 			{"Tokens per check", wire.MaxTokens, wire.Malformed},
 			{"Outcomes that a client reports at exit", wire.MaxFinalReleases, wire.Malformed},
 		}))
@@ -103,6 +105,9 @@ func TestLimitsAreDocumented(t *testing.T) {
 			},
 			{"Waiting requests per session", locktable.MaxSessionWaits, wire.Code(locktable.TooManyWaits)},
 			{"Waiters per lock", locktable.MaxWaiters, wire.Code(locktable.TooManyWaiters)},
+			{"Jobs with a schedule or an interval", locktypes.MaxJobs, wire.JobTableFull},
+			{"Jobs that only a prefix selects", locktypes.MaxPrefixJobs, "The job is not monitored"},
+			{"Locks that remember a period without a schedule", locktypes.MaxJobs, wire.JobTableFull},
 			{"Voters per cluster", raft.MaxVoters, "The change is rejected"},
 			{"Members per cluster", raft.MaxPeers, "New nodes are not admitted"},
 		}))

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -74,6 +75,18 @@ type JobRun struct {
 // Jobs returns the jobs whose names start with prefix. It omits the jobs that the access rules hide
 // from the client. Of the read options, [Stale] and [PageTimeout] apply.
 func (c *Client) Jobs(ctx context.Context, prefix string, opts ...ReadOption) (JobTable, error) {
+	return c.listJobs(ctx, prefix, true, opts)
+}
+
+// Job is like [Client.Jobs], but returns only the job with the given name. The table has no jobs if
+// there is none.
+func (c *Client) Job(ctx context.Context, name string, opts ...ReadOption) (JobTable, error) {
+	table, err := c.listJobs(ctx, name, false, opts) // a name sorts before its extensions
+	table.Jobs = slices.DeleteFunc(table.Jobs, func(j Job) bool { return j.Name != name })
+	return table, err
+}
+
+func (c *Client) listJobs(ctx context.Context, prefix string, allPages bool, opts []ReadOption) (JobTable, error) {
 	o := newReadOptions(opts)
 	trace := encodeTrace(ctx)
 	after := ""
@@ -96,7 +109,7 @@ func (c *Client) Jobs(ctx context.Context, prefix string, opts ...ReadOption) (J
 			})
 			after = j.Name
 		}
-		if !r.More || len(r.Jobs) == 0 {
+		if !allPages || !r.More || len(r.Jobs) == 0 {
 			return table, nil
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 // Release releases the lease. All of this client's handles to the lease end before the request is
@@ -52,6 +53,7 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 		return err
 	}
 	if _, err = parseOutcome(m, opRelease, l.ref.Name); errors.Is(err, ErrNotHeld) && req.outcomeUnknown {
+		impersonate.ReportDoubt(ctx)
 		return nil // an earlier attempt probably released it
 	}
 	return err

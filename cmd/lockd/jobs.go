@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,17 +21,20 @@ import (
 )
 
 const jobsHelp = `Lists the jobs that you may see. A lock becomes a job when it is requested with
---expect-every, or when its name matches the nodes' --job-prefixes.
+--every or --expect-every, or when its name matches the nodes' --job-prefixes.
 
-A job needs attention if its STATUS is failed, interrupted, overdue or hung. The
-other statuses are succeeded, running, unknown and unmonitored. The exit code
-does not depend on the statuses.
+A job needs attention if its STATUS is failed, interrupted, overdue, missed or
+hung. The other statuses are succeeded, running, unknown and unmonitored. The
+exit code does not depend on the statuses.
 
-LAST RUN, HOST and RESULT describe the last run that ended, and HOLDER the run
-in progress. A terminal narrower than 120 columns shows only one run, in DETAIL.
+EVERY is the schedule or the interval. LAST MISSED is the end of the last period
+without a success, and appears only if a listed job has one. LAST RUN, HOST and
+RESULT describe the last run that ended, and HOLDER the run in progress. A
+terminal narrower than 120 columns shows only one run, in DETAIL.
 
 Examples:
 lockd jobs
+lockd jobs --failing
 lockd jobs jobs/db/ -o json
 lockd jobs forget jobs/old-report`
 
@@ -38,22 +42,29 @@ const jobsForgetHelp = `Removes jobs from the job table, which ends their alerts
 history are not affected. A job returns with its next run, so first remove it
 from its scheduler.
 
+The cluster also forgets which period has succeeded or used up its attempts, so
+the next request runs the job again. Use this for a deliberate repeat.
+
 Examples:
 lockd jobs forget jobs/old-report`
 
 func (p *program) jobsCommand() *cli.Command {
 	return &cli.Command{
-		Name:        "jobs",
-		Category:    groupInspect,
-		Usage:       "List jobs with their status and last run",
-		UsageText:   "lockd jobs [PREFIX] [flags]",
-		ArgsUsage:   cmdline.ArgumentOrCommand,
-		Flags:       []cli.Flag{prefixFlag(), staleFlag()},
+		Name:      "jobs",
+		Category:  groupInspect,
+		Usage:     "List jobs with their status and last run",
+		UsageText: "lockd jobs [PREFIX] [flags]",
+		ArgsUsage: cmdline.ArgumentOrCommand,
+		Flags: []cli.Flag{
+			prefixFlag(),
+			&cli.BoolFlag{Name: "failing", Usage: "Show only the jobs that need attention"},
+			staleFlag(),
+		},
 		Description: jobsHelp,
 		Action:      p.action(runJobs),
 		Subcommands: []*cli.Command{{
 			Name:        "forget",
-			Usage:       "Stop monitoring retired jobs",
+			Usage:       "Retire jobs, or let them run again in this period",
 			UsageText:   "lockd jobs forget NAME...",
 			Description: jobsForgetHelp,
 			Action:      p.action(runJobsForget),
@@ -78,60 +89,88 @@ func runJobs(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if table.Full {
-			c.Warn("the job table is full, so some jobs may not be monitored; " + apitypes.JobTableFullHint)
+			c.Warn(apitypes.JobTableFullWarning + "; " + apitypes.JobTableFullHint)
 		}
 		return nil
 	})
 }
 
 func (c *cmdContext) printJobs(table client.JobTable, prefix string) error {
+	onlyFailing, total := c.Flags.Bool("failing"), len(table.Jobs)
+	if c.JSON {
+		return c.PrintJSON(apitypes.NewJobTable(table, apitypes.JobFilter{OnlyFailing: onlyFailing}))
+	}
+	if onlyFailing {
+		table.Jobs = slices.DeleteFunc(table.Jobs, func(job client.Job) bool { return !job.Status.Failing() })
+	}
 	switch {
-	case c.JSON:
-		return c.PrintJSON(apitypes.NewJobTable(table))
 	case len(table.Jobs) > 0:
 		return c.printJobTable(table)
+	case total > 0:
+		c.Infof("no job needs attention (%d checked)", total)
 	case prefix != "":
 		c.Infof("no job's name starts with %q; list all jobs with: lockd jobs", prefix)
 	default:
-		c.Infof("no jobs; create one with: lockd lock NAME --expect-every 24h -- COMMAND")
+		c.Infof("no jobs; create one with: lockd lock NAME --every '0 3 * * * UTC' -- COMMAND")
 	}
 	return nil
 }
 
 func (c *cmdContext) printJobTable(table client.JobTable) error {
 	isNarrow := c.isNarrowTerminal()
-	l := c.NewList("name", "STATUS", "EVERY", "LAST SUCCESS", "holder", "LAST RUN", "host", "result")
-	if isNarrow {
-		l = c.NewList("name", "STATUS", "EVERY", "LAST SUCCESS", "detail")
+	hasMissed := func(job client.Job) bool { return !job.Missed.IsZero() }
+	showsMissed := !isNarrow && slices.ContainsFunc(table.Jobs, hasMissed)
+	columns := []string{"name", "STATUS", "EVERY", "LAST SUCCESS"}
+	if showsMissed {
+		columns = append(columns, "LAST MISSED")
 	}
+	if isNarrow {
+		columns = append(columns, "detail")
+	} else {
+		columns = append(columns, "holder", "LAST RUN", "host", "result")
+	}
+	l := c.NewList(columns...)
 	for _, job := range table.Jobs {
-		every, holder, ended, host, result := "-", "-", "-", "-", "-"
-		if job.Interval != 0 {
-			every = apitypes.FormatDuration(job.Interval)
+		row := []string{job.Name, job.Status.String(), formatEvery(job), formatAgo(job.LastSuccess, table.Now)}
+		if showsMissed {
+			row = append(row, formatAgo(job.Missed, table.Now))
 		}
-		if run := job.Running; run != nil {
-			holder = formatClient(run.Holder, run.Origin) + " for " + apitypes.ApproxDuration(run.Duration)
-		}
-		if run := job.Last; run != nil {
-			ended, result = formatAgo(run.Ended, table.Now), c.describeRunResult(run.Result, job.Status)
-			host = output.OrDash(cmp.Or(run.Holder.Host, run.Holder.Identity))
-		}
-		row := []string{job.Name, job.Status.String(), every, formatAgo(job.LastSuccess, table.Now)}
-		switch {
-		case !isNarrow:
-			row = append(row, holder, ended, host, result)
-		case job.Running != nil:
-			row = append(row, "held by "+holder)
-		case job.Status == client.JobOverdue:
-			row = append(row, "was due "+formatAgo(job.Due, table.Now))
-		default:
-			row = append(row, host+": "+strings.TrimPrefix(result, job.Status.String()+", "))
-		}
-		if err := l.Add(nil, row...); err != nil {
+		if err := l.Add(nil, append(row, c.runCells(job, table.Now, isNarrow)...)...); err != nil {
 			return err
 		}
 	}
 	return l.Flush()
+}
+
+// formatEvery returns the cell for the schedule or the interval of a job.
+func formatEvery(job client.Job) string {
+	if job.Schedule == "" && job.Interval != 0 {
+		return apitypes.FormatDuration(job.Interval)
+	}
+	return output.OrDash(job.Schedule)
+}
+
+// runCells returns the cells that describe the runs of a job. A narrow table has only one.
+func (c *cmdContext) runCells(job client.Job, now time.Time, isNarrow bool) []string {
+	holder, ended, host, result := "-", "-", "-", "-"
+	if run := job.Running; run != nil {
+		holder = formatClient(run.Holder, run.Origin) + " for " + apitypes.ApproxDuration(run.Duration)
+	}
+	if run := job.Last; run != nil {
+		ended, result = formatAgo(run.Ended, now), c.describeRunResult(run.Result, job.Status)
+		host = output.OrDash(cmp.Or(run.Holder.Host, run.Holder.Identity))
+	}
+	switch {
+	case !isNarrow:
+		return []string{holder, ended, host, result}
+	case job.Running != nil:
+		return []string{"held by " + holder}
+	case job.Status == client.JobOverdue:
+		return []string{"was due " + formatAgo(job.Due, now)}
+	case job.Status == client.JobMissed:
+		return []string{"period ended " + formatAgo(job.Missed, now)}
+	}
+	return []string{host + ": " + strings.TrimPrefix(result, job.Status.String()+", ")}
 }
 
 // formatAgo returns a cell such as "3h5m ago", or a dash for the zero time.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -18,14 +19,14 @@ func TestJobsListsAndForgets(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	endpoint, c := startCurrentServer(t)
-	checkOutput(t, endpoint, "jobs", 0, `^lockd: no jobs; .* --expect-every`)
+	checkOutput(t, endpoint, "jobs", 0, `^lockd: no jobs; .* --every`)
 	checkOutput(t, endpoint, "jobs -o json", 0, `"jobs": \[\]`)
 	hourly := client.ExpectEvery(time.Hour)
 	finishJob(t, clitest.MustLock(t, c, "a/failed", hourly), failedRun)
 	finishJob(t, clitest.MustLock(t, c, "a/ordinary"), failedRun)
 	finishJob(t, clitest.MustLock(t, c, "forget", hourly),
 		client.Result{Outcome: client.OutcomeSucceeded, Message: "\x1b[2J"})
-	clitest.MustLock(t, c, "forget")
+	clitest.MustLock(t, c, "forget", hourly)
 
 	const (
 		failed  = `a/failed +failed +1h +- +- +\S+ ago +\S+ +failed, exit code 3: "disk full"\n`
@@ -35,6 +36,9 @@ func TestJobsListsAndForgets(t *testing.T) {
 	checkOutput(t, endpoint, "jobs a/ --stale", 0, `^NAME.*\n`+failed+`$`)
 	checkOutput(t, endpoint, "jobs -- forget", 0, `^NAME.*\n`+running+`$`)
 	checkOutput(t, endpoint, "jobs a/ -o json", 0, `"status": "failed",\s+"failing": true,\s+"interval_ms": 3600000`)
+	checkOutput(t, endpoint, "jobs --failing", 0, `^NAME.*\n`+failed+`$`)
+	checkOutput(t, endpoint, "jobs --failing -o json", 0, `"total": 2,\s+"total_failing": 1,[^}]+"a/failed"`)
+	checkOutput(t, endpoint, "jobs --failing f", 0, `^lockd: no job needs attention \(1 checked\)`)
 	checkOutput(t, endpoint, "jobs list", 0, `no job's name starts with "list"`)
 	checkOutput(t, endpoint, "jobs rm a/failed", exit.Usage, `lockd jobs forget NAME`)
 	checkOutput(t, endpoint, "jobs a/failed forget", exit.Usage, `lockd jobs forget NAME`)
@@ -43,6 +47,30 @@ func TestJobsListsAndForgets(t *testing.T) {
 		`forgot job "a/failed"\n.*no such job: "a/ordinary"`)
 	checkOutput(t, endpoint, "jobs forget forget -o json", 0, `"forgotten": \[\s+"forget"`)
 	checkOutput(t, endpoint, "jobs", 0, `^lockd: no jobs`)
+}
+
+func TestJobsAndWhyShowSchedule(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := startCurrentServer(t)
+	finishJob(t, clitest.MustLock(t, c, "yearly", client.Every("0 0\t1 1 * UTC")), succeededRun)
+	checkOutput(t, endpoint, "jobs", 0, `LAST SUCCESS +HOLDER.*\nyearly +succeeded +0 0[^\t]+1 1 \* UTC +\S+ ago +- `)
+	checkOutput(t, endpoint, "why yearly", 0,
+		`job status: succeeded\n  schedule +0 0[^\t]+1 1 \* UTC\n  last run .*\n  success .*\n$`)
+
+	// The request is repeated if it falls on the end of a period.
+	clitest.WaitFor(t, "a run has succeeded", func() bool {
+		work := func(context.Context, *client.Lock) error { return nil }
+		return c.WithLock(t.Context(), "stopped", work, client.Every("2s")) == nil
+	})
+	clitest.WaitFor(t, "the job has missed a period", func() bool {
+		table, err := c.Job(t.Context(), "stopped")
+		return err == nil && table.Jobs[0].Status == client.JobMissed
+	})
+	checkOutput(t, endpoint, "jobs --failing", 0, `LAST MISSED.*\nstopped +missed +2s +\S+ ago +\S+ ago +- .*\n$`)
+	checkOutput(t, endpoint, "jobs stopped -o json", 0, `(?s)"failing": true,\s+"schedule": "2s".*"missed": "20`)
+	checkOutput(t, endpoint, "why stopped", 0,
+		`(?s)job status: missed\n  schedule +2s\n.*  missed +the period until .*jobs forget stopped\n`)
 }
 
 func TestFullJobTableWarns(t *testing.T) {

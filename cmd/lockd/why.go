@@ -43,8 +43,9 @@ The command also reports a previous run that failed or was interrupted. For a
 free lock, it reports a last hold that expired or was broken in the past 24
 hours, and lists held Redis keys that add a prefix to NAME.
 
-For a job that needs attention, it shows the status, the last run and the last
-success. With -o json, the field "job" describes healthy jobs too.
+For a job that has a schedule or needs attention, it shows the status, the last
+run, the last success and the last missed period. With -o json, the field "job"
+describes every job.
 
 Examples:
 lockd why jobs/nightly
@@ -148,7 +149,7 @@ func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 	if e.Holds > 0 && !isElection {
 		text += "expected wait: " + output.FormatEstimate(e) + "\n"
 	}
-	text += job.formatFailure(width)
+	text += job.formatStatus(width)
 	switch {
 	case e.Obstacle == client.ObstacleQueue && len(e.Lock.Waiters) > 0:
 		text += "\n" + formatWaiterDetails(e.Lock.Waiters[0], 1, width)

@@ -32,7 +32,7 @@ func (c *cmdContext) printAvailableSemaphore(ctx context.Context, cl *client.Cli
 	}
 	_, err := fmt.Fprintf(c.Stdout,
 		"%q is free: only a request for a slot would be granted\n%sTo make it an ordinary lock, run:\n  %s reset\n%s",
-		name, note, output.Sanitize(formatCommand("slots", name)), job.formatFailure(c.textWidth()))
+		name, note, output.Sanitize(formatCommand("slots", name)), job.formatStatus(c.textWidth()))
 	if err != nil {
 		return err
 	}

@@ -19,8 +19,8 @@ type jobRow struct {
 func (c *cmdContext) lookUpJob(ctx context.Context, cl *client.Client, name string) jobRow {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	table, _ := cl.Jobs(ctx, name, c.readOptions()...)
-	if len(table.Jobs) == 0 || table.Jobs[0].Name != name { // a name sorts before its extensions
+	table, _ := cl.Job(ctx, name, c.readOptions()...)
+	if len(table.Jobs) == 0 {
 		return jobRow{}
 	}
 	return jobRow{table.Jobs[0], table.Now}
@@ -31,12 +31,16 @@ func (j jobRow) isHung(h client.Holder) bool {
 	return j.Status == client.JobHung && j.Running != nil && j.Running.Token == h.Token
 }
 
-// formatFailure returns a paragraph about a failing job, and otherwise "".
-func (j jobRow) formatFailure(width int) string {
-	if !j.Status.Failing() {
+// formatStatus returns a paragraph about a job that is failing or has a schedule, and otherwise "".
+// The schedule explains why a run is skipped although the lock is free.
+func (j jobRow) formatStatus(width int) string {
+	if !j.Status.Failing() && j.Schedule == "" {
 		return ""
 	}
 	details := detailBlock{width: width}
+	if j.Schedule != "" {
+		details.add("schedule", j.Schedule)
+	}
 	if run := j.Last; run != nil && run.Result.Outcome != client.OutcomeUnknown {
 		result := describeResultWithMessage(run.Result)
 		if !run.Ended.IsZero() {
@@ -45,11 +49,15 @@ func (j jobRow) formatFailure(width int) string {
 		details.add("last run", result)
 	}
 	details.add("success", j.formatPast(j.LastSuccess))
+	if !j.Missed.IsZero() {
+		details.add("missed", "the period until "+j.formatPast(j.Missed))
+	}
 	if !j.Due.IsZero() && j.now.After(j.Due) {
 		details.add("due", j.formatPast(j.Due))
 	}
 	text := fmt.Sprintf("\njob status: %s\n%s", j.Status, details.text.String())
-	if j.Status == client.JobOverdue && j.Running == nil {
+	isLate := j.Status == client.JobOverdue || j.Status == client.JobMissed
+	if isLate && j.Running == nil {
 		text += paragraph("Check the job's scheduler. If the job is retired, run:\n  " +
 			output.Sanitize(formatCommand("jobs forget", j.Name)))
 	}

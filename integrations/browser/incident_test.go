@@ -81,7 +81,9 @@ func (c faultyConn) Close() error {
 }
 
 // holdWithFaults acquires a lock with a new client, and returns that client's network.
-func holdWithFaults(t *testing.T, c *testcluster.Cluster, name string, ttl time.Duration) *faultyNetwork {
+func holdWithFaults(
+	t *testing.T, c *testcluster.Cluster, name string, ttl time.Duration, options ...client.Option,
+) *faultyNetwork {
 	t.Helper()
 	network := new(faultyNetwork)
 	holder, err := client.New(client.Config{Endpoints: c.Endpoints(), Identity: "victim", TTL: ttl, Dial: network.dial})
@@ -92,7 +94,7 @@ func holdWithFaults(t *testing.T, c *testcluster.Cluster, name string, ttl time.
 		network.kill()
 		_ = holder.Close(t.Context())
 	})
-	mustLock(t, holder, name)
+	mustLock(t, holder, name, options...)
 	return network
 }
 

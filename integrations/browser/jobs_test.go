@@ -1,6 +1,7 @@
 package browser_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -25,15 +26,13 @@ func TestFailedJobs(t *testing.T) {
 	c := testcluster.Start(t, 1)
 	worker := connect(t, c.Endpoints(), "worker")
 	failure := client.Result{Outcome: client.OutcomeFailed, ExitCode: 3, Message: "disk full"}
-	for _, name := range []string{"recovered", "failed", "killed"} {
-		mustUnlock(t, mustLock(t, worker, name, client.ExpectEvery(time.Hour)))
-	}
+	hourly := client.ExpectEvery(time.Hour)
 	finish(t, mustLock(t, worker, "ordinary"), failure)
-	finish(t, mustLock(t, worker, "recovered"), failure)
-	finish(t, mustLock(t, worker, "failed"), failure)
-	holdWithFaults(t, c, "killed", 5*time.Second).kill()
-	mustLock(t, worker, "killed") // waits until the session has expired
-	finish(t, mustLock(t, worker, "recovered"), client.Result{Outcome: client.OutcomeSucceeded})
+	finish(t, mustLock(t, worker, "recovered", hourly), failure)
+	finish(t, mustLock(t, worker, "failed", hourly), failure)
+	holdWithFaults(t, c, "killed", 5*time.Second, hourly).kill()
+	mustLock(t, worker, "killed", hourly) // waits until the session has expired
+	finish(t, mustLock(t, worker, "recovered", hourly), client.Result{Outcome: client.OutcomeSucceeded})
 	leader, err := worker.Campaign(t.Context(), "election", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -84,13 +83,41 @@ func TestJobStatusComesFromNode(t *testing.T) {
 				"name": "b", "status": "overdue", "failing": true, "interval_ms": 60_000,
 				"last_run": object{"outcome": "succeeded"},
 			},
+			{
+				"name": "c", "status": "missed", "failing": true, "schedule": "<b>@daily</b>",
+				"missed": testStart.Add(-time.Hour),
+			},
 		}
 	})
 	page := openTab(t, api.address, 1280)
-	page.waitForList("#jobs ~ table :is(tbody th, .badge, [data-label=Every])", "b, overdue, 1m")
 	page.waitForText("#jobs ~ .issues", "The job table is full")
 	page.click("#jobs ~ .note a")
-	page.waitForList("tbody .badge", "overdue, unmonitored")
+	page.waitForList("tbody :is(th, .badge, [data-label=Every])",
+		"b, overdue, 1m, c, missed, <b>@daily</b>, a, unmonitored, not set")
+	page.waitForText("[data-key='job c']", "the period ended at")
+	page.waitForText("[data-key='job c'] [data-label='Last missed']", "ago")
+}
+
+func TestManyJobsArePaged(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	worker := connect(t, c.Endpoints(), "worker")
+	for i := range 202 {
+		result := client.Result{Outcome: client.OutcomeSucceeded}
+		if i > 180 {
+			result.Outcome = client.OutcomeFailed
+		}
+		finish(t, mustLock(t, worker, fmt.Sprintf("%03d", i), client.Every("0 0 29 2 * UTC")), result)
+	}
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.waitForText("h1.warning", "21 jobs need attention")
+	page.waitForText("#jobs ~ .note", "Showing 20 of 21")
+	page.click("#jobs ~ .note a")
+	page.waitForList(".filters a", "All (202), Need attention (21)")
+	page.waitFor(`document.querySelectorAll('tbody th').length === 21`)
+	page.click(".filters a")
+	page.click("a[rel=next]")
+	page.waitForList("tbody :is(th, [data-label=Every])", "200, 0 0 29 2 * UTC, 201, 0 0 29 2 * UTC")
 }
 
 func TestOverviewOfManyLocksQueriesOnlyLostHolds(t *testing.T) {
@@ -106,20 +133,20 @@ func TestOverviewOfManyLocksQueriesOnlyLostHolds(t *testing.T) {
 	}
 }
 
-func TestSkippedStandbyIsNotAProblem(t *testing.T) {
+func TestEndedStandbyIsNotAProblem(t *testing.T) {
 	t.Parallel()
 	api := startHistoryAPI(t, nil)
 	for _, pattern := range []string{"/v1/history", "/v1/locks/{name}/history"} {
 		api.edit(pattern, func(history object) {
 			history["holds"], history["summaries"], history["wait_summaries"] = []any{}, []any{}, []any{}
-			history["failed_waits"] = []object{pastHold("a", 9, 5, object{"outcome": "skipped"})}
+			history["failed_waits"] = []object{pastHold("a", 9, 5, object{"outcome": "period over", "standby": true})}
 		})
 	}
 	page := openTab(t, api.address, 1280)
 	page.waitForText("#longest-waits ~ .empty", "None recorded")
 	page.navigate("/lock/a", "a")
-	page.waitForText("rect.standby", "worker: skipped")
-	page.waitForList("#failed-waits, #skipped", "Skipped standbys")
+	page.waitForText("rect.standby", "worker: period over")
+	page.waitForList("#failed-waits, #standbys", "Standbys that did not run")
 }
 
 func TestFinishedJobIsNotStuck(t *testing.T) {

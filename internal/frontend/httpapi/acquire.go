@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,6 +44,10 @@ type acquireParams struct {
 	Program   string    `json:"program"`
 	Interval  *duration `json:"expect_every"`
 
+	Every     *string   `json:"every"`
+	Attempts  *int      `json:"attempts"`
+	StartedAt startTime `json:"started_at"`
+
 	id client.LeaseID // decoded form of ID
 }
 
@@ -62,7 +67,7 @@ func (req *request) readAcquireParams() (*acquireParams, error) {
 		}
 		params.Name = params.Names[0]
 	}
-	if err := cmp.Or(req.resolveName("name", params.Name), params.validate()); err != nil {
+	if err := cmp.Or(req.resolveName("name", params.Name), params.validate(), params.validateRun()); err != nil {
 		return nil, err
 	}
 	if len(params.Names) == 0 {
@@ -207,7 +212,7 @@ type grant struct {
 
 // acquireNew acquires a lease without first checking for an existing one with the same ID.
 func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra ...client.Option) (*grant, error) {
-	acquire, options := req.client.TryLeaseAll, append(params.options(), extra...)
+	acquire, options := req.client.TryLeaseAll, slices.Concat(params.options(), params.runOptions(req.arrivedAt), extra)
 	if params.Wait > 0 {
 		acquire, options = req.client.AcquireLeaseAll, append(options, client.MaxWait(time.Duration(params.Wait)))
 	}
@@ -250,9 +255,12 @@ func (req *request) grantResponse(g *grant, params *acquireParams) *response {
 	return resp
 }
 
-// explainFailure adds the reason why the lock is unavailable to an ErrNotAcquired. It returns other
-// errors, including deadlocks, unchanged.
+// explainFailure adds the reason why the lock is unavailable to an ErrNotAcquired. The failure of a
+// run already states its cause. Other errors, including deadlocks, are returned unchanged.
 func (req *request) explainFailure(ctx context.Context, params *acquireParams, err error) error {
+	if p := runProblem(err); p != nil {
+		return p
+	}
 	if !errors.Is(err, client.ErrNotAcquired) || errors.Is(err, client.ErrDeadlock) {
 		return err
 	}

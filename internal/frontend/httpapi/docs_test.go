@@ -135,6 +135,40 @@ func TestDocsCronScript(t *testing.T) {
 	}
 }
 
+func TestDocsJobScript(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	for _, tool := range []string{"curl", "jq", "timeout"} {
+		if _, err := exec.LookPath(tool); err != nil {
+			t.Skip(tool + " is not installed")
+		}
+	}
+	address := testcluster.Start(t, 1).Addresses(0).HTTP
+	script := docgen.Examples(t, "../../../docs/http-api.md")[0].Text
+	const leapDays = "0 0 29 2 *"
+	for _, test := range []struct {
+		schedule, job string
+		code          int
+		output        string
+	}{
+		{"never", "echo ran", 2, "invalid schedule"},
+		{leapDays, "sh -c 'echo ran; exit 3'", 3, "ran\n"},
+		{leapDays, "echo ran", 0, "ran\n"},
+		{leapDays, "false", 0, ""},
+	} {
+		text := strings.NewReplacer("localhost:7403", address, "0 3 * * *", test.schedule, "make-report", test.job,
+			"wait=1h", "wait=0").Replace(script) // without a wait, the retry has no delay
+		if !strings.Contains(text, address) || strings.Contains(text, "localhost") {
+			t.Fatalf("the script contains an address that the test does not replace: %s", text)
+		}
+		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", text)
+		output, _ := cmd.CombinedOutput() // the exit code is checked below
+		if code := cmd.ProcessState.ExitCode(); code != test.code || !strings.Contains(string(output), test.output) {
+			t.Errorf("%q: got exit code %d and %q, want %d and %q", test.job, code, output, test.code, test.output)
+		}
+	}
+}
+
 func terminate(t *testing.T, pid string) {
 	t.Helper()
 	n, err := strconv.Atoi(pid)

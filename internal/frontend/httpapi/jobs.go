@@ -1,20 +1,29 @@
 package httpapi
 
 import (
+	"cmp"
 	"errors"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// listJobs returns the jobs that the caller may see. The table's capacity bounds the response.
+// listJobs returns the jobs that the caller may see. Without a limit, only the table's capacity
+// bounds the response.
 func (a *API) listJobs(req *request) (*response, error) {
 	var params struct {
-		Prefix string `json:"prefix"`
-		Stale  bool   `json:"stale"`
+		Name    string    `json:"name"`
+		Prefix  string    `json:"prefix"`
+		Failing bool      `json:"failing"`
+		After   string    `json:"after"`
+		Limit   pageLimit `json:"limit"`
+		Stale   bool      `json:"stale"`
 	}
 	if err := req.decode(&params); err != nil {
 		return nil, err
+	}
+	if params.Name != "" && params.Prefix != "" {
+		return nil, invalidRequest("name and prefix are mutually exclusive")
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
@@ -22,11 +31,16 @@ func (a *API) listJobs(req *request) (*response, error) {
 	if params.Stale {
 		options = append(options, client.Stale())
 	}
-	table, err := req.client.Jobs(ctx, params.Prefix, options...)
+	read := req.client.Jobs
+	if params.Name != "" {
+		read = req.client.Job
+	}
+	table, err := read(ctx, cmp.Or(params.Name, params.Prefix), options...)
 	if err != nil {
 		return nil, err
 	}
-	return jsonResponse(apitypes.NewJobTable(table))
+	filter := apitypes.JobFilter{OnlyFailing: params.Failing, After: params.After, Limit: int(params.Limit)}
+	return jsonResponse(apitypes.NewJobTable(table, filter))
 }
 
 // forgetJob removes a job from the job table.

@@ -46,10 +46,42 @@ func TestJobLifecycle(t *testing.T) {
 		n.doJSON("DELETE", url+"?exit_code=3&message=full", "", nil)
 		wantJobs("", "a failed true 60000")
 
-		send("GET", "/v1/jobs?name=a", "", 400)
+		send("GET", "/v1/jobs?name=a&prefix=a", "", 400)
 		send("POST", "/v1/jobs:forget", `{}`, 400)
 		send("POST", "/v1/jobs:forget", `{"name":"a"}`, 200)
 		send("POST", "/v1/jobs:forget", `{"name":"a"}`, 404)
 		wantJobs("", "")
+	})
+}
+
+func TestJobListIsFilteredAndPaged(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t)
+		for name, exitCode := range map[string]int{"a": 0, "ab": 1, "b": 0, "c": 1, "d": 1} {
+			var l lease
+			n.doJSON("POST", "/v1/locks/"+name, `{"expect_every":"1h"}`, &l)
+			n.doJSON("DELETE", fmt.Sprint(l.URL, "?exit_code=", exitCode), "", nil)
+		}
+		for query, want := range map[string]string{
+			"":                        "[a ab b c d] 3/5 ",
+			"name=a":                  "[a] 0/1 ",
+			"name=x":                  "[] 0/0 ",
+			"prefix=a&failing":        "[ab] 1/2 ",
+			"limit=2":                 "[a ab] 3/5 ab",
+			"limit=2&after=b":         "[c d] 3/5 ",
+			"failing&limit=2":         "[ab c] 3/5 c",
+			"failing&limit=2&after=c": "[d] 3/5 ",
+		} {
+			var table apitypes.JobTable
+			n.doJSON("GET", "/v1/jobs?"+query, "", &table)
+			var names []string
+			for _, job := range table.Jobs {
+				names = append(names, job.Name)
+			}
+			if got := fmt.Sprintf("%s %d/%d %s", names, table.Failing, table.Total, table.Next); got != want {
+				t.Errorf("%q: got %q, want %q", query, got, want)
+			}
+		}
 	})
 }

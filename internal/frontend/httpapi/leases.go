@@ -108,5 +108,8 @@ func (a *API) release(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
+	if result.Outcome == client.OutcomeSucceeded {
+		return &response{}, req.reportSuccess(ctx, l, time.Duration(params.After))
+	}
 	return &response{}, l.ReleaseAfter(ctx, time.Duration(params.After))
 }

@@ -92,7 +92,7 @@ func (p *problem) withDefaults() problem {
 	switch {
 	case body.Status == http.StatusUnauthorized:
 		body.ExitCode = apitypes.ExitDenied
-	case body.ExitCode == 0:
+	case body.ExitCode == 0 && body.Code != codeSkipped:
 		body.ExitCode = apitypes.ExitFailure
 	}
 	return body

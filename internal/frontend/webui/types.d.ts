@@ -148,6 +148,7 @@ export interface FailedWait extends ClientInfo, Origin {
   began_ms: number;
   ended_ms: number;
   outcome: string;
+  standby?: boolean;
 }
 
 export interface RecordSummary {
@@ -193,16 +194,21 @@ export interface Job {
   name: string;
   status: string;
   failing: boolean;
+  schedule?: string;
   interval_ms?: number;
   last_success?: string;
   due?: string;
+  missed?: string;
   last_run?: JobRun;
   running?: JobRun;
 }
 
 export interface JobTable {
   full: boolean;
+  total: number;
+  total_failing: number;
   jobs: Job[];
+  next?: string;
 }
 
 export interface Minute {

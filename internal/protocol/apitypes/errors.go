@@ -39,6 +39,12 @@ var KnownErrors = []ErrorInfo{
 		Remedy: "always acquire locks in the same order, or acquire them together with lockd lock --all",
 	},
 	{
+		Err: client.ErrMissed, Code: "missed", Status: http.StatusConflict, ExitCode: ExitNotAcquired,
+		Cause: "The job has not succeeded in this period, and this command could not run it. " +
+			"The message has the cause.",
+		Remedy: "check the job with lockd why NAME",
+	},
+	{
 		Err: client.ErrNotAcquired, Code: "not-acquired", Status: http.StatusConflict, ExitCode: ExitNotAcquired,
 		Cause:  "Another client held the lock, and `--try` was set or `--wait` expired.",
 		Remedy: "find the holder with lockd show NAME",

@@ -2,6 +2,9 @@ package apitypes
 
 import client "github.com/lockd/lockd/client/go"
 
+// JobTableFullWarning states the effect of a full job table.
+const JobTableFullWarning = "the job table is full, so new jobs are rejected or not monitored"
+
 // JobTableFullHint is the remedy for a full job table.
 const JobTableFullHint = "remove retired jobs with lockd jobs forget NAME, and keep other locks out of --job-prefixes"
 
@@ -9,17 +12,24 @@ const JobTableFullHint = "remove retired jobs with lockd jobs forget NAME, and k
 type JobTable struct {
 	Now  string `json:"now"`
 	Full bool   `json:"full"`
-	Jobs []Job  `json:"jobs"`
+	// Total and Failing count the jobs of all pages, before any filter by status.
+	Total   int   `json:"total"`
+	Failing int   `json:"total_failing"`
+	Jobs    []Job `json:"jobs"`
+	// Next is the "after" parameter for the next page. It is empty on the last page.
+	Next string `json:"next,omitempty"`
 }
 
 // Job is the JSON form of [client.Job].
 type Job struct {
 	Name        string  `json:"name"`
 	Status      string  `json:"status"`
-	Failing     bool    `json:"failing"` // the status is overdue, interrupted, failed or hung
+	Failing     bool    `json:"failing"` // the status is overdue, missed, interrupted, failed or hung
+	Schedule    string  `json:"schedule,omitempty"`
 	Interval    int64   `json:"interval_ms,omitempty"`
 	LastSuccess string  `json:"last_success,omitempty"`
 	Due         string  `json:"due,omitempty"`
+	Missed      string  `json:"missed,omitempty"` // end of the last period without a success
 	Last        *JobRun `json:"last_run,omitempty"`
 	Running     *JobRun `json:"running,omitempty"`
 }
@@ -41,11 +51,28 @@ type ForgottenJobs struct {
 	Names []string `json:"forgotten"`
 }
 
-// NewJobTable converts a job table to its JSON type.
-func NewJobTable(t client.JobTable) JobTable {
-	out := JobTable{Now: FormatTimeMillis(t.Now), Full: t.Full, Jobs: []Job{}}
+// A JobFilter selects a part of a job table. The zero value selects all jobs.
+type JobFilter struct {
+	OnlyFailing bool
+	After       string // name after which the selection starts
+	Limit       int    // maximum number of jobs; 0 means no limit
+}
+
+// NewJobTable converts the selected part of a job table to its JSON type.
+func NewJobTable(t client.JobTable, filter JobFilter) JobTable {
+	out := JobTable{Now: FormatTimeMillis(t.Now), Full: t.Full, Total: len(t.Jobs), Jobs: []Job{}}
 	for _, j := range t.Jobs {
-		out.Jobs = append(out.Jobs, NewJob(j))
+		isFailing := j.Status.Failing()
+		if isFailing {
+			out.Failing++
+		}
+		switch {
+		case j.Name <= filter.After, filter.OnlyFailing && !isFailing:
+		case filter.Limit > 0 && len(out.Jobs) == filter.Limit:
+			out.Next = out.Jobs[filter.Limit-1].Name
+		default:
+			out.Jobs = append(out.Jobs, NewJob(j))
+		}
 	}
 	return out
 }
@@ -55,6 +82,7 @@ func NewJob(j client.Job) Job {
 	return Job{
 		Name: j.Name, Status: j.Status.String(), Failing: j.Status.Failing(), Interval: Milliseconds(j.Interval),
 		LastSuccess: FormatTimeMillis(j.LastSuccess), Due: FormatTimeMillis(j.Due),
+		Schedule: j.Schedule, Missed: FormatTimeMillis(j.Missed),
 		Last: newJobRun(j.Last), Running: newJobRun(j.Running),
 	}
 }

@@ -8,7 +8,6 @@ import (
 // CheckJobTable warns if the job table is full.
 func (r *Report) CheckJobTable(d *lockd.Diagnostics) {
 	if d.JobTableFull {
-		r.AddWarning("jobs", "cluster", apitypes.JobTableFullHint,
-			"the job table is full, so some jobs may not be monitored")
+		r.AddWarning("jobs", "cluster", apitypes.JobTableFullHint, apitypes.JobTableFullWarning)
 	}
 }

@@ -1,7 +1,17 @@
 // The views of the job table. The node computes the status of each job.
 
 import { clientLabel, detail, originDetails } from './client.js';
-import { duration, emptyState, historyURL, lockLink, missing, note, section, timeAgo } from './components.js';
+import {
+	duration,
+	emptyState,
+	filterBar,
+	historyURL,
+	lockLink,
+	missing,
+	note,
+	section,
+	timeAgo,
+} from './components.js';
 import { h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 import { describeResult } from './outcome.js';
@@ -14,6 +24,8 @@ import { table } from './table.js';
  */
 
 const maxOverviewRows = 20;
+const pageSize = 200;
+const reusePerJob = 1; // milliseconds
 
 /** @type {Record<string, string | undefined>} */
 const severities = {
@@ -21,52 +33,93 @@ const severities = {
 	running: 'healthy',
 	overdue: 'warning',
 	interrupted: 'interrupted',
+	missed: 'critical',
 	failed: 'critical',
 	hung: 'critical',
 };
 
 /**
- * @param {string} prefix
+ * @param {import('./api.js').Query} query
  * @param {AbortSignal} signal
  * @returns {Promise<JobTable>}
  */
-export const loadJobs = (prefix, signal) => readState('jobs', { prefix: prefix || undefined }, signal);
+export const loadJobs = (query, signal) => readState('jobs', query, signal);
 
-/** @param {JobTable | undefined} jobTable */
-export const failingJobs = (jobTable) => jobTable?.jobs.filter((job) => job.failing) ?? [];
+/**
+ * Returns a function that loads the failing jobs. The node evaluates every job for this query, so
+ * the result for a large table is reused for some time.
+ * @param {import('./api.js').Query} query
+ */
+export function failingJobsLoader(query = { limit: maxOverviewRows }) {
+	/** @type {JobTable | undefined} */
+	let page;
+	let expiry = 0;
+	return async (/** @type {AbortSignal} */ signal) => {
+		if (!page || performance.now() >= expiry) {
+			page = await loadJobs({ ...query, failing: 'true' }, signal);
+			expiry = performance.now() + page.total * reusePerJob;
+		}
+		return page;
+	};
+}
 
-/** @returns {import('./refresh.js').View} */
-export const jobsView = () => ({
-	title: 'Jobs',
-	async load(signal) {
-		const { jobs, full } = await loadJobs('', signal);
-		const failingFirst = jobs.toSorted((a, b) => +b.failing - +a.failing);
-		return [
-			h('h1', { tabindex: -1 }, 'Jobs'),
-			full && renderFullWarning(),
-			jobs.length > 0 ? renderJobs(failingFirst) : renderNoJobs(),
-			jobs.length > 0 && note('To retire a job, run ', h('code', {}, 'lockd jobs forget NAME'), '.'),
-		];
-	},
-});
+/**
+ * @param {boolean} onlyFailing
+ * @param {string} [after]
+ */
+function jobsURL(onlyFailing, after) {
+	const query = new URLSearchParams({ ...(onlyFailing && { failing: 'true' }), ...(after && { after }) });
+	return query.size > 0 ? `#/jobs?${query}` : '#/jobs';
+}
+
+/**
+ * @param {URLSearchParams} params
+ * @returns {import('./refresh.js').View}
+ */
+export function jobsView(params) {
+	const onlyFailing = params.get('failing') === 'true';
+	const after = params.get('after') || undefined;
+	return {
+		title: 'Jobs',
+		async load(signal) {
+			const page = await loadJobs({ failing: onlyFailing ? 'true' : undefined, after, limit: pageSize }, signal);
+			const failingFirst = page.jobs.toSorted((a, b) => +b.failing - +a.failing);
+			return [
+				h('h1', { tabindex: -1 }, 'Jobs'),
+				page.full && renderFullWarning(),
+				page.total > 0 &&
+					filterBar('Show', [
+						[`All (${formatNumber(page.total)})`, jobsURL(false), !onlyFailing],
+						[`Need attention (${formatNumber(page.total_failing)})`, jobsURL(true), onlyFailing],
+					]),
+				page.jobs.length > 0 ? renderJobs(failingFirst) : renderEmpty(page),
+				(after || page.next) &&
+					h(
+						'nav',
+						{ class: 'pagination', 'aria-label': 'Pages' },
+						after && h('a', { href: jobsURL(onlyFailing) }, 'First page'),
+						page.next && h('a', { href: jobsURL(onlyFailing, page.next), rel: 'next' }, 'Next page'),
+					),
+				page.total > 0 && note('To retire a job, run ', h('code', {}, 'lockd jobs forget NAME'), '.'),
+			];
+		},
+	};
+}
 
 /**
  * Renders the section of the overview.
- * @param {JobTable} jobTable
+ * @param {JobTable} page The first failing jobs.
  */
-export function renderFailingJobs(jobTable) {
-	const { jobs, full } = jobTable;
-	const failing = failingJobs(jobTable);
-	const placeholder = jobs.length > 0 ? emptyState(`None of ${pluralize(jobs.length, 'job')}.`) : renderNoJobs();
+export function renderFailingJobs(page) {
 	return section(
 		'jobs',
 		'Jobs that need attention',
-		full && renderFullWarning(),
-		failing.length > 0 ? renderJobs(failing.slice(0, maxOverviewRows)) : placeholder,
+		page.full && renderFullWarning(),
+		page.jobs.length > 0 ? renderJobs(page.jobs) : renderEmpty(page),
 		note(
-			failing.length > maxOverviewRows && `Showing ${maxOverviewRows} of ${formatNumber(failing.length)}. `,
+			page.next && `Showing ${page.jobs.length} of ${formatNumber(page.total_failing)}. `,
 			'View ',
-			h('a', { href: '#/jobs' }, 'all jobs'),
+			h('a', { href: jobsURL(Boolean(page.next)) }, page.next ? 'all of them' : 'all jobs'),
 			' or the ',
 			h('a', { href: historyURL({ outcome: 'failed,interrupted' }) }, 'failures of all locks'),
 			'.',
@@ -74,12 +127,15 @@ export function renderFailingJobs(jobTable) {
 	);
 }
 
-const renderNoJobs = () =>
-	emptyState('No jobs are monitored. Try: ', h('code', {}, 'lockd lock NAME --expect-every 24h -- COMMAND'));
+/** @param {JobTable} page */
+function renderEmpty({ total }) {
+	if (total > 0) return emptyState(`None of ${pluralize(total, 'job')}.`);
+	return emptyState('No jobs are monitored. Try: ', h('code', {}, "lockd lock NAME --every '@daily UTC' -- COMMAND"));
+}
 
 function renderFullWarning() {
 	const remedy = 'Remove retired jobs with lockd jobs forget NAME, and keep other locks out of --job-prefixes.';
-	const message = 'The job table is full, so some jobs may not be monitored.';
+	const message = 'The job table is full, so new jobs are rejected or not monitored.';
 	return h('ul', { class: 'issues' }, h('li', { class: 'warning' }, message, h('p', {}, remedy)));
 }
 
@@ -96,8 +152,9 @@ export function renderJobStatus(job) {
 }
 
 /** @param {Job} job */
-function describeCause({ status, failing, due, last_run: last }) {
+function describeCause({ status, failing, due, missed, last_run: last }) {
 	if (!failing) return '';
+	if (status === 'missed') return missed && `the period ended at ${formatTime(new Date(missed), true)}`;
 	if (status !== last?.outcome) return due && `was due at ${formatTime(new Date(due), true)}`;
 	const { exit_code: code, message } = last;
 	return [code !== undefined && `exit code ${code}`, message && `“${message}”`].filter(Boolean).join(', ');
@@ -108,29 +165,41 @@ export function renderJobs(jobs) {
 	const columns = [
 		{ title: 'Job' },
 		{ title: 'Status' },
-		{ title: 'Every', numeric: true, wideOnly: true },
+		{ title: 'Every', wideOnly: true },
 		{ title: 'Last success', numeric: true },
+		jobs.some((job) => job.missed) && { title: 'Last missed', numeric: true, wideOnly: true },
 		{ title: 'Last run', numeric: true, wideOnly: true },
 		{ title: 'Run by', wideOnly: true },
 		jobs.some((job) => job.running) && { title: 'Held by', wideOnly: true },
 	];
 	const rows = jobs.map((job) => {
-		const { name, interval_ms: interval, last_success: success, due, last_run: last, running } = job;
+		const { name, last_success: success, due, missed, last_run: last, running } = job;
 		return {
 			key: `job ${name}`,
 			cells: [
 				lockLink(name),
 				renderJobStatus(job),
-				interval ? duration(interval) : missing('not set'),
+				renderEvery(job),
 				success ? timeAgo(Date.parse(success)) : missing('none'),
+				missed && timeAgo(Date.parse(missed)),
 				last?.ended && timeAgo(Date.parse(last.ended)),
 				last?.identity && clientLabel(last),
 				running && [clientLabel(running), ' for ', elapsedTime(running.duration_ms)],
 			],
-			details: [detail('Due', due && formatTime(new Date(due), true)), ...(last ? runDetails(last) : [])],
+			details: [
+				detail('Schedule', job.schedule),
+				detail('Due', due && formatTime(new Date(due), true)),
+				...(last ? runDetails(last) : []),
+			],
 		};
 	});
 	return table('Jobs', columns, rows);
+}
+
+/** @param {Job} job */
+function renderEvery({ schedule, interval_ms: interval }) {
+	if (schedule) return userText(schedule);
+	return interval ? duration(interval) : missing('not set');
 }
 
 /** @param {import('../types').JobRun} run */

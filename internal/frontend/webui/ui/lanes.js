@@ -4,7 +4,7 @@ import { serverNow } from './api.js';
 import { blockerFinder, failedWait, waitBefore } from './blockers.js';
 import { hasDefaultIdentity } from './client.js';
 import { formatDuration, pluralize } from './format.js';
-import { describeLoss, describeResult, isLoss, isSkipped, isStoppedLeader, workEnd } from './outcome.js';
+import { describeLoss, describeResult, isLoss, isStoppedLeader, workEnd } from './outcome.js';
 import { toInterval } from './period.js';
 
 /**
@@ -61,7 +61,7 @@ export function collectRuns(records, lock) {
 			return run(hold, ...wait, ...holdBars(hold, now));
 		}),
 		...records.failed_waits.map((wait) => {
-			const kind = isSkipped(wait) ? 'standby' : 'abandoned';
+			const kind = wait.standby ? 'standby' : 'abandoned';
 			return run(wait, waitBar(wait, failedWait(wait), kind, wait.outcome));
 		}),
 		...lock.waiters.map((waiter) => {

@@ -83,7 +83,7 @@ export function lockView(name, params) {
 			const records = periodError
 				? Promise.resolve(undefined)
 				: loadHistory(viewSignal, [newestToken, lock.waiting, states].join());
-			const jobRow = loadJobs(name, signal).then(({ jobs }) => jobs.find((other) => other.name === name));
+			const jobRow = loadJobs({ name }, signal).then(({ jobs }) => jobs.find((other) => other.name === name));
 			const isOverdue = jobRow.then(isPastDue, () => false); // the job section shows the error
 			const [job, history, charts] = await Promise.all([
 				renderOrError(jobRow, (row) => row && section('job', 'Job', renderJobs([row])), true),

@@ -5,7 +5,7 @@ import { findingBadge, findProblems } from './attention.js';
 import { backgroundLoader } from './background.js';
 import { breadcrumbs, emptyState, filterBar, historyURL, lockURL, note, viewURL } from './components.js';
 import { escapeInvisible, h, userText } from './dom.js';
-import { failingJobs, loadJobs, renderJobStatus } from './jobs.js';
+import { failingJobsLoader, renderJobStatus } from './jobs.js';
 import { renderLockTable } from './lock-table.js';
 import { readState } from './stale.js';
 
@@ -14,6 +14,9 @@ import { readState } from './stale.js';
 const pageSize = 100;
 // Folders hide the liveness of holders, so up to this many locks are listed without them.
 const maxFlatLocks = 30;
+
+// The number of failing jobs that a page marks.
+const maxFailingJobs = 1000;
 // The checks of the overview are repeated after this many milliseconds.
 const problemsMaxAge = 5_000;
 
@@ -60,6 +63,11 @@ export function lockListView(params) {
 		(signal) => findProblems(getJSON('top', { limit: 10 }, signal), signal),
 		problemsMaxAge,
 	);
+	const loadFailingJobs = failingJobsLoader({
+		prefix: prefix || undefined,
+		after: after || undefined,
+		limit: maxFailingJobs,
+	});
 	const renderHistoryLinks = () =>
 		note(
 			'Locks that are no longer in use: ',
@@ -86,7 +94,7 @@ export function lockListView(params) {
 			// The list needs fewer permissions than these checks, so it ignores their errors.
 			const checks = Promise.all([
 				loadProblems(viewSignal).catch(() => undefined),
-				loadJobs(prefix, signal).catch(() => undefined),
+				loadFailingJobs(signal).catch(() => undefined),
 			]);
 			/** @type {Locks} */
 			let page = await readState('locks', query, signal).catch((e) =>
@@ -99,7 +107,7 @@ export function lockListView(params) {
 			}
 			const [holders, jobs] = await checks;
 			const findings = holders?.problems ?? [];
-			const failing = failingJobs(jobs);
+			const failing = jobs?.jobs ?? [];
 			const flags = [
 				...findings.map((p) => ({ name: p.lock.name, title: p.title, badge: [findingBadge(p)] })),
 				...failing.map((job) => ({ name: job.name, badge: renderJobStatus(job) })),

@@ -37,7 +37,7 @@ function resolveRoute(route) {
 	const [path, query = ''] = route.split('?');
 	const params = new URLSearchParams(query);
 	if (path === '/locks') return lockListView(params);
-	if (path === '/jobs') return jobsView();
+	if (path === '/jobs') return jobsView(params);
 	if (path === '/sessions') return sessionsView(params);
 	if (path === '/history') return historyView(params);
 	const [, kind, id] = /^\/(lock|session)\/([^/]+)$/.exec(path) ?? [];

@@ -26,12 +26,6 @@ export const isRunning = (hold) => hold.ended_ms === undefined && !hold.retained
 export const isStoppedLeader = (hold) => Boolean(hold.candidate) && hold.outcome === 'interrupted' && !isLoss(hold.how);
 
 /**
- * Reports whether a wait is that of a standby whose job has succeeded on another host.
- * @param {import('../types').FailedWait} wait
- */
-export const isSkipped = (wait) => wait.outcome === 'skipped';
-
-/**
  * Returns the time at which the holder stopped, in Unix milliseconds. It is an upper bound if the
  * duration of the work is unknown, and the current time for a running hold.
  * @param {PastHold} hold

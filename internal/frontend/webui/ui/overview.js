@@ -10,7 +10,7 @@ import { duration, emptyState, historyURL, lockLink, note, renderOrError, sectio
 import { h } from './dom.js';
 import { formatDuration, formatNumber, pluralize } from './format.js';
 import { newestFirst, renderHolds } from './holds.js';
-import { failingJobs, loadJobs, renderFailingJobs } from './jobs.js';
+import { failingJobsLoader, renderFailingJobs } from './jobs.js';
 import { loadRecords } from './records.js';
 import { sortKey, table } from './table.js';
 import { renderLongestWaits } from './waits.js';
@@ -34,6 +34,7 @@ export function overviewView() {
 		historyMaxAge,
 	);
 	const loadWaits = backgroundLoader((signal) => loadRecords('', waitsPeriod, {}, signal), historyMaxAge);
+	const loadFailingJobs = failingJobsLoader();
 	return {
 		title: 'Overview',
 		async load(signal, viewSignal) {
@@ -41,7 +42,7 @@ export function overviewView() {
 			/** @type {Promise<Top | undefined>} */
 			const top = loadTop(viewSignal);
 			const problems = findProblems(top, signal);
-			const jobs = loadJobs('', signal);
+			const jobs = loadFailingJobs(signal);
 			const waits = cluster
 				.then(({ status }) => (status.locks > maxLocksForWaits ? undefined : loadWaits(viewSignal)))
 				.catch(() => undefined); // the section of the lost holds reports an error of the history
@@ -69,7 +70,7 @@ export function overviewView() {
  */
 function renderSummary(cluster, holders, jobs) {
 	const holderCount = new Set(holders?.problems.map((problem) => problem.holder)).size;
-	const jobCount = failingJobs(jobs).length;
+	const jobCount = jobs?.total_failing ?? 0;
 	const subjects = [
 		holderCount && `${holders?.isPartial ? 'at least ' : ''}${pluralize(holderCount, 'holder')}`,
 		jobCount && pluralize(jobCount, 'job'),

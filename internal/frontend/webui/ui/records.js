@@ -6,7 +6,6 @@ import { clientLabel, originDetails } from './client.js';
 import { duration, lockLink, missing, note, section, timelineLink } from './components.js';
 import { h, userText } from './dom.js';
 import { formatInterval, formatNumber, formatTime, pluralize } from './format.js';
-import { isSkipped } from './outcome.js';
 import { resolvePeriod, toInterval } from './period.js';
 import { sortKey, table } from './table.js';
 
@@ -140,10 +139,11 @@ export function renderOtherRecords(history, showLock, maxRows, findBlockers) {
 	const waitSection = (id, title, listed) =>
 		listed.length > 0 &&
 		section(id, title, renderWaits(title, listed.slice(0, maxRows), showLock, findBlockers), limitNote(listed));
-	const failed = waits.filter((wait) => !isSkipped(wait));
+	const failed = waits.filter((wait) => !wait.standby);
+	const standbys = waits.filter((wait) => wait.standby);
 	return [
 		waitSection('failed-waits', 'Failed waits', failed),
-		waitSection('skipped', 'Skipped standbys', waits.filter(isSkipped)),
+		waitSection('standbys', 'Standbys that did not run', standbys),
 		summaries.length > 0 &&
 			section(
 				'summaries',

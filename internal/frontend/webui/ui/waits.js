@@ -5,7 +5,6 @@ import { clientLabel, detail } from './client.js';
 import { duration, emptyState, lockLink, missing, note, section, timelineLink } from './components.js';
 import { h } from './dom.js';
 import { formatTime } from './format.js';
-import { isSkipped } from './outcome.js';
 import { toInterval } from './period.js';
 import { describeLimits, hasUnknownWaits } from './records.js';
 import { table } from './table.js';
@@ -23,7 +22,7 @@ export function renderLongestWaits(records) {
 	const listed = [
 		...records.holds.map((hold) => ({ client: hold, wait: waitBefore(hold), end: 'granted' })),
 		...records.failed_waits
-			.filter((wait) => !isSkipped(wait))
+			.filter((wait) => !wait.standby)
 			.map((wait) => ({ client: wait, wait: failedWait(wait), end: wait.outcome })),
 	]
 		.filter(({ client }) => !client.candidate)
