@@ -108,7 +108,7 @@ var fates = map[string]struct {
 }
 
 // endPeriod checks the recorded outcomes of the runs after a token, and returns the last token. It
-// ends the minimum hold with a break, so that no result depends on the speed of the machine.
+// ends the period by forgetting the job, so that no result depends on the speed of the machine.
 func endPeriod(t *testing.T, c *client.Client, name string, after uint64, want []client.Outcome) uint64 {
 	t.Helper()
 	table, err := c.Jobs(t.Context(), name)
@@ -116,7 +116,7 @@ func endPeriod(t *testing.T, c *client.Client, name string, after uint64, want [
 		t.Fatalf("Jobs = %+v, %v; want one success", table, err)
 	}
 	token := table.Jobs[0].Last.Token
-	if err := c.Break(t.Context(), name, token, client.BreakOptions{}); err != nil {
+	if err := c.ForgetJob(t.Context(), name); err != nil {
 		t.Fatal(err)
 	}
 	history, err := c.QueryHistory(t.Context(), client.HistoryQuery{Name: name, Limit: 10})
