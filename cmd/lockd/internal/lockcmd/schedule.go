@@ -104,7 +104,7 @@ func (c *runner) selectPeriod(req *lockRequest) error {
 		return c.UsageErrorf("--every: invalid schedule %q: it has no scheduled times around the current date", text)
 	}
 	req.schedule = text
-	// The margin is smaller than the cluster's, so that a reachable cluster reports the cause first.
+	// The margin is smaller than the cluster's, so that its reply with the cause arrives first.
 	end := time.UnixMilli(int64(period.End))
 	req.giveUpAt = end.Add(-min(end.Sub(c.invokedAt)/20, maxExitMargin))
 	return nil

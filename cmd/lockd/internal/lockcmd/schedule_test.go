@@ -21,8 +21,8 @@ func distantSchedule() string {
 	return "0 0 1 " + time.Now().AddDate(0, 6, 0).Format("Jan") + " * UTC"
 }
 
-// startRun starts a run of the job "a" with a distantSchedule, the space-separated flags and a shell
-// script as its command.
+// startRun starts a run of the job "a" with a distantSchedule, the space-separated flags and a
+// shell script as its command.
 func startRun(t *testing.T, endpoint, flags, script string) *clitest.Process {
 	t.Helper()
 	args := append([]string{"lock", "a", "--every", distantSchedule(), "-c", script}, strings.Fields(flags)...)

@@ -52,7 +52,10 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 			"lockd: waiting: \"b\" must also be free\n",
 		},
 		{
-			client.Explanation{Lock: client.LockInfo{LastResult: client.Result{Outcome: client.OutcomeFailed}}},
+			client.Explanation{
+				Obstacle: client.ObstacleNone,
+				Lock:     client.LockInfo{LastResult: client.Result{Outcome: client.OutcomeFailed}},
+			},
 			time.Hour,
 			"lockd: waiting: the retry of an unfinished run is delayed\n",
 		},
