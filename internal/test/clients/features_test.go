@@ -28,6 +28,7 @@ var featureScenarios = map[string]string{
 	"Reentrant locks":               "ancestors are reentered",
 	"Background release":            "requests follow a background release",
 	"Minimum hold time":             "minimum hold",
+	"Jobs with a schedule":          "period succeeds once",
 	"Retrying a failed run":         "job is retried",
 	"Time limit of a hold":          "time limit is a watchdog",
 	"Expected interval of a job":    "job interval",
