@@ -34,6 +34,15 @@ type claim struct {
 // hasPeriod reports whether c, which may be nil, has a period.
 func (c *claim) hasPeriod() bool { return c != nil && c.period.End != 0 }
 
+// earlyStart returns the milliseconds by which a run without a schedule may precede its period. A node
+// may have dated that run, and the host's clock may be ahead of the node's.
+func earlyStart(p Period) uint64 { return milliseconds(min(p.Length()/10, maxMargin)) }
+
+// covers reports whether a run without a schedule that began at start counts for the period of c.
+func (c *claim) covers(start uint64) bool {
+	return c.period.Start <= start+earlyStart(c.period) && start < c.period.End
+}
+
 // claimOf returns the claim of a request, or nil if it is not a run.
 func (t *Table) claimOf(a *Acquire) *claim {
 	o := a.Options
@@ -91,6 +100,7 @@ func (t *Table) checkClaim(name string, c *claim, o *Options) Code {
 func (t *Table) startRun(s *clientSession, a *Acquire, c *claim) Code {
 	o, l := a.Options, t.requestedLocks[0]
 	g := t.ledgerFor(a.Names[0], c)
+	t.importEarlySuccess(g, c)
 	switch code := g.verdict(c); {
 	case o.Completed != 0 && code != Skipped && code != PeriodOver:
 		t.completeRun(g, s, c, o)
@@ -156,7 +166,9 @@ func (t *Table) holdsBackRun(w *waiter) bool {
 	if !c.hasPeriod() {
 		return false
 	}
-	if code := t.ledgers.byName[name].verdict(c); code != 0 {
+	g := t.ledgers.byName[name]
+	t.importEarlySuccess(g, c)
+	if code := g.verdict(c); code != 0 {
 		t.failWaiter(w, code)
 		return true
 	}
@@ -255,6 +267,20 @@ func (t *Table) claimOldRun(h *hold, e *WorkEnd) {
 		d.minHoldEnd = 0
 	} else if d.retryFailed {
 		d.claim = &claim{}
+	}
+}
+
+// adoptRun is called for the first request with a job's schedule. A holder with only a minimum hold
+// time may be a run by a client of release 0.5.0, so claimOldRun must see its end. l may be nil.
+func (t *Table) adoptRun(l *lock) {
+	if l == nil {
+		return
+	}
+	h := l.firstHolder()
+	if h != nil && h.mode == Exclusive && h.details().minHoldEnd != 0 && h.details().claim == nil &&
+		len(h.extra.otherLocks) == 0 && t.isValid(h) {
+		h.extra.details.retryFailed = true
+		t.touch(h)
 	}
 }
 

@@ -120,6 +120,7 @@ func (t *Table) markJobs(names []string, mode Mode, o *Options, c *claim) {
 func (t *Table) declareSchedule(name string, o *Options, c *claim) {
 	if r := t.runs.byName[name]; !r.isDeclared() || r.job.schedule == "" {
 		t.importSuccess(name, c)
+		t.adoptRun(t.locks[name])
 	}
 	t.updateRun(name, func(r *run) {
 		t.updateJob(r, Exclusive, 0, o.UnixMilli)

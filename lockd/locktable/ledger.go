@@ -60,6 +60,8 @@ func (p *periodRecord) belongsTo(c *claim) bool {
 	switch {
 	case c.isScheduled:
 		return c.period.Start <= p.Start && p.Start < c.period.End
+	case p.isScheduled && p.outcome == locktypes.Succeeded && c.period.Start+earlyStart(p.Period) < p.End:
+		return true // The success may have been late in its period.
 	case p.isScheduled:
 		return c.period.Start < min(p.End, p.Start+c.period.End-c.period.Start)
 	}
@@ -212,10 +214,19 @@ func (t *Table) importSuccess(name string, c *claim) {
 			took = r.job.took
 		}
 	}
-	// The node has dated that run, so a host with a fast clock may have started it before the period.
-	start, tolerance := end-min(milliseconds(took), end), milliseconds(min(c.period.Length()/10, maxMargin))
-	if end != 0 && c.period.Start <= start+tolerance && start < c.period.End {
+	if end != 0 && c.covers(end-min(milliseconds(took), end)) {
 		t.recordAttempt(name, c, locktypes.Succeeded)
+	}
+}
+
+// importEarlySuccess completes the period of c if a run without a schedule has succeeded that began
+// shortly before it. g may be nil.
+func (t *Table) importEarlySuccess(g *ledger, c *claim) {
+	isEarly := func(p periodRecord) bool {
+		return !p.isScheduled && p.outcome == locktypes.Succeeded && c.covers(p.Start)
+	}
+	if g != nil && c.isScheduled && g.verdict(c) != Skipped && slices.ContainsFunc(g.periods, isEarly) {
+		t.recordAttempt(g.name, c, locktypes.Succeeded)
 	}
 }
 
