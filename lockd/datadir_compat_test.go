@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -312,6 +313,7 @@ var recordFormats = map[uint64][]string{
 	6: {"h7"},
 	7: {"h8", "h9", "o1"},
 	8: {"h10", "w4", "o2", "o3"},
+	9: {"h12", "w6", "o4", "p1"},
 }
 
 // checkSnapshot verifies that a snapshot contains the record formats of a cluster version, and that
@@ -437,6 +439,10 @@ func checkStoredState(t *testing.T, server *lockd.Server, c *client.Client, want
 	if len(got.Retained) == 0 {
 		got.Retained = nil
 	}
+	// Releases up to 0.5.0 list the jobs by their last use.
+	slices.SortFunc(want.Jobs, func(a, b locktable.Job) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(got.Jobs, func(a, b locktable.Job) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(want.JobTable, func(a, b locktable.JobDetails) int { return strings.Compare(a.Name, b.Name) })
 	if version < locktable.VersionJobs {
 		got.JobTable = nil
 	}
@@ -462,6 +468,12 @@ func checkStoredState(t *testing.T, server *lockd.Server, c *client.Client, want
 		checkJobs(t, got)
 		checkRetries(t, copyTable(t, server), want.Scenarios)
 		checkPinnedFailures(t, copyTable(t, server), want.Scenarios)
+	}
+	if version == locktable.VersionJobs {
+		checkOldSuccesses(t, copyTable(t, server), want)
+	}
+	if version >= locktable.VersionPeriods {
+		checkSchedules(t, copyTable(t, server), want.Scenarios)
 	}
 	for _, l := range want.Locks {
 		for _, h := range l.Holders {

@@ -54,6 +54,7 @@ func TestWriteDataDirectory(t *testing.T) {
 	w.fillGuardedKey("checkpoint/")
 	w.fillJobs("checkpoint/")
 	w.fillRetries("checkpoint/")
+	w.fillSchedules("checkpoint/")
 	w.fillPinnedFailures("checkpoint/")
 	w.expireSession("checkpoint/expired")
 	stop() // a graceful stop writes the checkpoint
@@ -71,6 +72,7 @@ func TestWriteDataDirectory(t *testing.T) {
 	w.fillGuardedKey("log/")
 	w.fillJobs("log/")
 	w.fillRetries("log/")
+	w.fillSchedules("log/")
 	w.fillPinnedFailures("log/")
 	w.expireSession("log/expired")
 	state := readState(t, server, w.client, w.names)

@@ -28,3 +28,10 @@ func (t *Table) StrandedWaiter() *Waiter {
 	}
 	return nil
 }
+
+// IsInRetryDelay reports whether the first waiter of a lock is a run that is examined again when its
+// retry delay ends.
+func (t *Table) IsInRetryDelay(name string) bool {
+	w := t.locks[name].expanded.queue.first()
+	return t.retryTime(name, w.extras().claim) != 0 && w.extras().recheckAt != 0
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"runtime/metrics"
+	"slices"
 	"testing"
 	"time"
 
@@ -136,6 +137,17 @@ func commandSeeds() (seeds [][]byte) {
 			Keys:    []locktable.KeyUpdate{u, {Name: "new", Action: locktable.KeyPut, TTL: time.Second}},
 		}))
 	}
+	run := locktable.Options{
+		Every: "1m", Period: locktable.Period{Start: 60_000, End: 120_000}, StartedAt: 60_000, UnixMilli: 60_000,
+	}
+	lateReport := run
+	lateReport.Completed = 1
+	for i, o := range []*locktable.Options{&run, &lateReport} {
+		seeds = append(seeds, locktable.Encode(&locktable.Acquire{
+			Header: locktable.Header{Options: o}, Request: locktable.Request{Session: ref, Seq: uint64(15 + i)},
+			Names: []string{"scheduled"}, Mode: locktable.Exclusive,
+		}))
+	}
 	id, report := session.ID{'L'}, locktable.Header{Options: largestReport()}
 	return append(seeds,
 		locktable.Encode(&locktable.Release{
@@ -161,8 +173,10 @@ func commandSeeds() (seeds [][]byte) {
 func TestCommandSeedsSucceed(t *testing.T) {
 	for i, data := range commandSeeds() {
 		fx := newFuzzFixture(t)
-		if applied, err := fx.table.Apply(fx.index+1, 1, data); err != nil || applied.Reply.Code != locktable.OK {
-			t.Errorf("seed %d: got %v and error %v, want OK", i, applied.Reply.Code, err)
+		applied, err := fx.table.Apply(fx.index+1, 1, data)
+		want := []locktable.Code{locktable.OK, locktable.Granted, locktable.Skipped}
+		if err != nil || !slices.Contains(want, applied.Reply.Code) {
+			t.Errorf("seed %d: got %v and error %v, want one of %v", i, applied.Reply.Code, err, want)
 		}
 	}
 }
@@ -258,6 +272,12 @@ func sampleState(t testing.TB) locktable.Changes {
 		{Name: "unlimited key", Action: locktable.KeyPut, TTL: locktable.Forever},
 	}})
 	fx.apply(&locktable.Break{Header: operator, Name: "unlimited key", Token: fx.table.Counter(), Grace: time.Hour})
+	job := &jobFixture{fixture: fx}
+	failed := job.daily(0)
+	failed.Names = []string{"scheduled"}
+	job.send(failed, locktable.Granted).end(locktypes.Failed)
+	job.send(failed, locktable.Queued)
+	job.send(job.atLeast(true), locktable.Granted)
 	d := fx.open()
 	req = fx.request(d)
 	fx.apply(&locktable.Acquire{

@@ -150,6 +150,9 @@ func (gen *commandGen) command() locktable.Command {
 		return &locktable.Open{ID: gen.id(), TTL: time.Duration(1+gen.intN(20)) * time.Second}
 	}
 	name := fmt.Sprintf("n%d", gen.intN(8))
+	if gen.upgraded && gen.intN(3) == 0 {
+		return gen.runCommand()
+	}
 	if gen.upgraded && gen.intN(6) == 0 {
 		return gen.v3Command(name)
 	}
@@ -210,6 +213,7 @@ func (gen *commandGen) next() []byte {
 		setRandomAccount(gen.rng, cmd, 40)
 		setRandomOptions(gen.rng, cmd)
 		setRandomJobOptions(gen.rng, cmd)
+		gen.setPeriodOptions(cmd)
 	}
 	data := locktable.Encode(cmd)
 	locktable.SetStamp(data, gen.clock)
@@ -240,7 +244,10 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 		gen := newCommandGen(seed, func() *locktable.Table { return live })
 		for index := uint64(1); index <= 200; index++ {
 			data := gen.next()
-			if seed%4 > 0 && index == 1+20*(seed%3) {
+			switch {
+			case seed%4 == 3 && index == 1:
+				data, gen.upgraded = locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionJobs}), true
+			case seed%4 == 3 && index == 80, seed%4%3 > 0 && index == 1+20*(seed%3):
 				data, gen.upgraded = locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}), true
 			}
 			want, err := live.Apply(index, 1, data)
@@ -278,8 +285,9 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding",
 					seed, index, wantUsage, gotUsage)
 			}
-			if got, want := slices.Collect(rebuilt.Jobs()), slices.Collect(live.Jobs()); !slices.Equal(got, want) {
-				t.Fatalf("seed %d, entry %d: jobs are %v, but %v after rebuilding", seed, index, want, got)
+			gotJobs, wantJobs := slices.Collect(rebuilt.JobTable()), slices.Collect(live.JobTable())
+			if !reflect.DeepEqual(gotJobs, wantJobs) && !cmp.Equal(gotJobs, wantJobs, cmpopts.EquateEmpty()) {
+				t.Fatalf("seed %d, entry %d: jobs are %v, but %v after rebuilding", seed, index, wantJobs, gotJobs)
 			}
 			holds, waits := live.Totals()
 			if h, w := rebuilt.Totals(); h != holds || w != waits {
@@ -421,7 +429,7 @@ func nilIfEmpty[T any](s []T) []T {
 }
 
 // checkLocks checks that no lock has conflicting holders, and that no lock is free while its first
-// waiter needs no other lock.
+// waiter needs no other lock, and is not in a retry delay.
 func checkLocks(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	work := table.Work()
@@ -453,7 +461,8 @@ func checkLocks(t *testing.T, table *locktable.Table) {
 				usedSlots[n] = true
 			}
 		}
-		if v.Held == 0 && len(v.Waiters) > 0 && len(v.Waiters[0].Names) == 1 && !work.Left && work.Clock >= embargo {
+		if v.Held == 0 && len(v.Waiters) > 0 && len(v.Waiters[0].Names) == 1 && !work.Left && work.Clock >= embargo &&
+			!table.IsInRetryDelay(name) {
 			t.Fatalf("lock %s is free, but %+v is still waiting", name, v.Waiters[0])
 		}
 	}

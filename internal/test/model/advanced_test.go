@@ -176,6 +176,7 @@ var allScenarios = func() map[string]scenario {
 	all := maps.Clone(lockScenarios)
 	maps.Copy(all, keyScenarios)
 	maps.Copy(all, outcomeScenarios)
+	maps.Copy(all, periodScenarios)
 	return all
 }()
 

@@ -169,7 +169,10 @@ func (m *Model) ready(cmd *locktable.Ready) locktable.Reply {
 // reports false and does nothing unless the successor can acquire all of its locks.
 func (m *Model) handOver(h *hold) bool {
 	w := h.successor
-	if w == nil || !m.isWaiting(w) || (retriesFailed(w.req) && h.result.Outcome == locktypes.Succeeded) {
+	if w == nil || !m.isWaiting(w) || w.claim.hasPeriod() {
+		return false
+	}
+	if retriesFailed(w.req) && h.result.Outcome == locktypes.Succeeded {
 		return false
 	}
 	for _, name := range w.req.Names {

@@ -8,11 +8,11 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// deadline is the scheduled end of a lease, a lock-delay or a wait. Deadlines with the same time
-// fire in order of log index and then token.
+// deadline is the scheduled end of a lease, a lock-delay, a wait or a ledger. Deadlines with the
+// same time fire in order of log index and then token.
 type deadline struct {
 	at           time.Duration
-	index, token uint64 // token is 0 for a wait timeout
+	index, token uint64 // token is 0 for a wait, and both are 0 for a ledger
 	fire         func()
 }
 
@@ -54,7 +54,7 @@ func (m *Model) scheduleTimeout(w *waiter) {
 		case m.version >= locktable.VersionServices && m.isEmbargoed(w):
 			m.failWaiter(w, locktable.Embargo)
 		default:
-			m.failWaiter(w, locktable.TimedOut)
+			m.failWaiter(w, m.refusal(m.locks[w.req.Names[0]], w.claim, locktable.TimedOut))
 		}
 	}})
 }

@@ -8,5 +8,5 @@
 //
 // The model does not limit the work done per log entry. Comparisons are therefore valid only if no
 // entry changes more records than the lock table allows per entry. Nor does it evict the last run
-// of a lock, so a comparison must stay below locktable.MaxJobs and locktable.MaxRunsPerOutcome.
+// of a lock, so a comparison must stay below the limits on jobs and locktable.MaxRunsPerOutcome.
 package model

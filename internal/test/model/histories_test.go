@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -35,12 +36,18 @@ func TestHistories(t *testing.T) {
 		if randomInt(t, "long queue", 40) == 39 {
 			h.queueInOneSession(t)
 		}
+		if h.model.Version() >= locktable.VersionPeriods && randomInt(t, "full ledger", 10) == 9 {
+			h.fillLedger(t)
+		}
+		if h.usesRuns && h.model.Version() >= locktable.VersionJobs && randomInt(t, "old run", 2) == 1 {
+			h.startOldRun(t)
+		}
 		for range 1 + randomInt(t, "entries", 120) {
 			h.step(t)
 		}
 	})
 	entries := 0
-	for code := locktable.OK; code <= locktable.Skipped; code++ {
+	for code := locktable.OK; code < locktable.JobTableFull; code++ {
 		entries += counts[code.String()]
 		// Short histories cannot reach the per-session and per-lock limits, which have their own
 		// tests.
@@ -78,6 +85,10 @@ type history struct {
 	usesKeys bool
 	usesRuns bool                      // most commands come from runCommand
 	before   map[string]locktable.View // the locks before the latest entry
+
+	periodLength time.Duration                        // of most schedules and minimum hold times of runs
+	outages      time.Duration                        // by which the wall clock has advanced more than the cluster time
+	completed    map[string]map[locktable.Period]bool // the periods that must not run again, by name
 }
 
 var names = []string{"a", "b", "c"}
@@ -86,19 +97,20 @@ func newHistory(t *rapid.T) *history {
 	h := &history{
 		table: locktable.NewTable(), model: model.New(), term: 1,
 		sessions: []session.Ref{{}}, seqs: map[session.Ref]uint64{}, tokens: []uint64{0},
-		before: map[string]locktable.View{},
+		before: map[string]locktable.View{}, completed: map[string]map[locktable.Period]bool{},
 	}
 	h.apply(t, &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1000})
 	const newest = locktable.MaxVersion
 	versions := []uint64{
 		1, 1, locktable.VersionAccounts, locktable.VersionMinHold, locktable.VersionKeys,
-		locktable.VersionOptions, locktable.VersionJobs, newest, newest, newest, newest, newest,
+		locktable.VersionOptions, locktable.VersionJobs, locktable.VersionJobs, newest, newest, newest, newest, newest,
 	}
 	if v := pick(t, "version", versions); v > 1 {
 		h.apply(t, &locktable.Upgrade{Term: h.term, Version: v})
 	}
 	h.usesKeys = randomInt(t, "keys", 2) == 1
-	h.usesRuns = h.model.Version() >= locktable.VersionOptions && randomInt(t, "runs", 3) == 2
+	h.usesRuns = h.model.Version() >= locktable.VersionOptions && randomInt(t, "runs", 2) == 1
+	h.periodLength = pick(t, "period", periodLengths)
 	for range 3 {
 		h.apply(t, h.open(t))
 	}
@@ -114,6 +126,9 @@ func (h *history) queueInOneSession(t *rapid.T) {
 		a.Names, a.Owner, a.Wait = []string{name}, owner, max(a.Wait, time.Second)
 		if name == "c" && a.Mode != locktable.Slot {
 			a.Mode, a.Limit = locktable.Slot, 2
+		}
+		if h.model.Version() < locktable.VersionMinHold {
+			a.Parent = 0 // the search for a deadlock gives up in a long queue, unlike that of the model
 		}
 		h.apply(t, a)
 	}
@@ -369,6 +384,7 @@ func (h *history) apply(t *rapid.T, cmd locktable.Command) {
 	for _, name := range names {
 		h.before[name], _ = h.model.Lock(name)
 	}
+	previousToken := h.table.Counter()
 	data := locktable.Encode(cmd)
 	locktable.SetStamp(data, stamp)
 	got, err := h.table.Apply(h.index, h.term, data)
@@ -383,6 +399,7 @@ func (h *history) apply(t *rapid.T, cmd locktable.Command) {
 			desc, cmp.Or(diff(reply, got.Reply), diff(effects, got.Effects)))
 	}
 	h.compareState(t, desc)
+	h.checkOncePerPeriod(t, desc, previousToken)
 	h.commands = append(h.commands, cmd)
 	h.record(reply, effects)
 	if h.counts != nil {
@@ -438,7 +455,8 @@ type entry struct {
 }
 
 func (e entry) String() string {
-	return fmt.Sprintf("at %v, term %d, entry %d, %T %+v", e.h.model.Clock(), e.h.term, e.h.index, e.cmd, e.cmd)
+	return fmt.Sprintf("at %v, term %d, entry %d, %T %+v, options %+v", e.h.model.Clock(), e.h.term, e.h.index,
+		e.cmd, e.cmd, reflect.ValueOf(e.cmd).Elem().FieldByName("Options"))
 }
 
 // compareState checks that the table and the model are in the same state.
@@ -460,17 +478,7 @@ func (h *history) compareState(t *rapid.T, desc entry) {
 			t.Fatalf("%v: revocations differ (-model +table):\n%s", desc, diff(want, got))
 		}
 	}
-	var jobs []model.Job
-	for j := range h.table.JobTable() {
-		jobs = append(jobs, model.Job{
-			Name: j.Name, Interval: j.Interval, Token: j.Last.Token, Outcome: j.Outcome,
-			LastSuccess: uint64(max(j.LastSuccess.UnixMilli(), 0)),
-		})
-	}
-	slices.SortFunc(jobs, func(a, b model.Job) int { return cmp.Compare(a.Name, b.Name) })
-	if want := h.model.Jobs(); !slices.Equal(jobs, want) {
-		t.Fatalf("%v: jobs differ (-model +table):\n%s", desc, diff(want, jobs))
-	}
+	h.compareJobs(t, desc)
 	if got, want := h.table.Names(""), h.model.Names(); !slices.Equal(got, want) {
 		t.Fatalf("%v: got names %v, want %v", desc, got, want)
 	}
@@ -503,7 +511,7 @@ func sameHolder(a, b locktable.Holder) bool {
 func sameWaiter(a, b locktable.Waiter) bool {
 	return a.Session == b.Session && a.Seq == b.Seq && a.Owner == b.Owner && a.Mode == b.Mode && a.Until == b.Until &&
 		slices.Equal(a.Names, b.Names) && slices.Equal(a.Value, b.Value) && a.Priority == b.Priority &&
-		a.Count == b.Count
+		a.Count == b.Count && a.Standby == b.Standby
 }
 
 // restart rebuilds the table from its records, as a restarted node does.

@@ -24,6 +24,7 @@ func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 	m.lastToken++
 	h.token = m.lastToken
 	h.index = m.index
+	h.grantedAt = m.clock
 	h.reentryDepth = 1
 	m.holds[h.token] = h
 	r := locktable.Reply{Code: locktable.Granted, Index: m.index, Token: h.token}
@@ -74,11 +75,11 @@ func (m *Model) grantWaiter(w *waiter) {
 	if retriesFailed(&req) {
 		req.MinHold -= m.clock - w.queuedAt
 	}
-	m.resolveWaiter(w, m.grant(m.newHold(w.session, &req), leaseDuration(w.req.LeaseTTL)))
+	m.resolveWaiter(w, m.grant(m.newHold(w.session, &req, w.claim), leaseDuration(w.req.LeaseTTL)))
 }
 
 // newHold returns the hold that an acquire request describes.
-func (m *Model) newHold(s *sessionState, a *locktable.Acquire) *hold {
+func (m *Model) newHold(s *sessionState, a *locktable.Acquire, c claim) *hold {
 	h := &hold{
 		session:   s,
 		owner:     a.Owner,
@@ -90,6 +91,7 @@ func (m *Model) newHold(s *sessionState, a *locktable.Acquire) *hold {
 		slotCount: slotCount(a),
 		limit:     a.Limit,
 		parent:    a.Parent,
+		claim:     c,
 	}
 	m.extendMinHold(h, a)
 	return h
@@ -123,8 +125,9 @@ func (m *Model) newestToken(l *lock) uint64 {
 // endHold ends h at the given cluster time. After an abnormal end, the hold stays in place without
 // a holder until its lock-delay has passed.
 func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
+	m.claimOldRun(h)
 	if m.retainForMinHold(h, reason, at) {
-		m.recordRun(h, reason)
+		m.recordRun(h, reason, at)
 		return
 	}
 	if h.pendingBreak != nil && !isAbnormal(reason) {
@@ -135,7 +138,7 @@ func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 		m.emitRevoked(h, reason)
 	}
 	if !inLockDelay && !h.isUndone {
-		m.recordRun(h, reason)
+		m.recordRun(h, reason, at)
 	}
 	if !h.isUndone {
 		m.recordEnd(h, reason)

@@ -17,12 +17,35 @@ type Job struct {
 	Token       uint64 // of the last run
 	Outcome     locktypes.Outcome
 	LastSuccess uint64 // Unix time in milliseconds, or 0
+	Schedule    string
+	Since       uint64 // start of the first period of the schedule that was requested
+	Missed      uint64 // end of the last period without a success that a success has followed
+}
+
+type job struct {
+	Job
+
+	took        time.Duration // duration of the last run
+	isExclusive bool          // shared holds are not runs
+	isOld       bool          // see copyRunToJob
+	hasPeriods  bool          // a request has had a period
+}
+
+// countsOnlyClaims reports whether the job's runs can be told from other work under its lock.
+func (j *job) countsOnlyClaims() bool { return j.Interval != 0 || j.hasPeriods }
+
+func (m *Model) hasSchedule(name string) bool {
+	return m.jobs[name] != nil && m.jobs[name].Schedule != ""
 }
 
 // Jobs returns the monitored locks, ordered by name.
 func (m *Model) Jobs() (jobs []Job) {
 	for _, name := range slices.Sorted(maps.Keys(m.jobs)) {
-		jobs = append(jobs, *m.jobs[name])
+		j := m.jobs[name].Job
+		if j.Schedule == "" {
+			j.Since, j.Missed = 0, 0
+		}
+		jobs = append(jobs, j)
 	}
 	return jobs
 }
@@ -33,6 +56,8 @@ func (m *Model) acceptsJobOptions(a *locktable.Acquire) bool {
 	switch {
 	case m.version < locktable.VersionJobs && (hasJobOption(o) || o.UnixMilli != 0):
 		return false
+	case m.version < locktable.VersionPeriods && hasPeriodOption(o), !acceptsSchedule(a):
+		return false
 	case o.RetryFailed && (a.MinHold == 0 || len(a.Names) != 1 || a.Mode != locktable.Exclusive):
 		return false
 	case o.NotStarted:
@@ -42,57 +67,67 @@ func (m *Model) acceptsJobOptions(a *locktable.Acquire) bool {
 }
 
 func hasJobOption(o *locktable.Options) bool {
-	return o.RetryFailed || o.NotStarted || o.ExpectEvery != 0
+	return o.RetryFailed || o.NotStarted || o.ExpectEvery != 0 || hasPeriodOption(o)
 }
 
 func retriesFailed(a *locktable.Acquire) bool { return a.Options != nil && a.Options.RetryFailed }
 func isUnstarted(a *locktable.Acquire) bool   { return a.Options != nil && a.Options.NotStarted }
 
 // markJob monitors the lock with index i in a command, if the command's options select it.
-func (m *Model) markJob(i int, name string, mode locktable.Mode, o *locktable.Options) {
-	if o == nil || (o.Jobs>>i&1 == 0 && o.ExpectEvery == 0) {
+func (m *Model) markJob(i int, name string, mode locktable.Mode, o *locktable.Options, c claim) {
+	if o == nil || (o.Jobs>>i&1 == 0 && o.ExpectEvery == 0 && o.Every == "") {
 		return
 	}
-	job := cmp.Or(m.jobs[name], &Job{Name: name})
-	job.Interval = cmp.Or(o.ExpectEvery, job.Interval)
-	m.jobs[name] = job
-	if o.ExpectEvery != 0 {
-		m.isExclusiveJob[name] = mode == locktable.Exclusive
+	if o.Every != "" && !m.hasSchedule(name) {
+		m.importSuccess(name, c)
+		m.adoptRun(name)
 	}
-	m.isOldJob[name] = m.version < locktable.VersionJobs
+	j := cmp.Or(m.jobs[name], &job{Job: Job{Name: name}})
+	m.jobs[name] = j
+	if o.Every != "" && (o.Every != j.Schedule || c.Start < j.Since) {
+		j.Since = c.Start
+	}
+	if o.Every != "" || o.ExpectEvery != 0 {
+		j.Schedule, j.Interval, j.isExclusive = o.Every, o.ExpectEvery, mode == locktable.Exclusive
+	}
+	j.hasPeriods = j.hasPeriods || c.hasPeriod()
+	j.isOld = m.version < locktable.VersionJobs
 	m.copyRunToJob(name)
 }
 
 // copyRunToJob applies the rule of cluster version 7, where a job's last run is its previous hold.
 // A job of that version keeps the rule until a later request selects it, or a run ends.
 func (m *Model) copyRunToJob(name string) {
-	if job, r := m.jobs[name], m.lastRuns[name]; job != nil && m.isOldJob[name] {
-		job.Token = r.end.Token
-		job.Outcome = r.result.Outcome
-		job.LastSuccess = r.lastSuccess
+	if j, r := m.jobs[name], m.lastRuns[name]; j != nil && j.isOld {
+		j.Token = r.end.Token
+		j.Outcome = r.result.Outcome
+		j.LastSuccess = r.lastSuccess
 	}
 }
 
 // isRun reports whether h becomes the last run of a job when it ends with the outcome.
-func (m *Model) isRun(job *Job, h *hold, outcome locktypes.Outcome) bool {
+func (m *Model) isRun(j *job, h *hold, outcome locktypes.Outcome) bool {
+	mayRetry := h.needsSuccess || (h.claim.hasPeriod() && h.claim.maxAttempts != 1)
 	switch {
-	case h.needsSuccess && outcome == locktypes.NoOutcome:
+	case mayRetry && outcome == locktypes.NoOutcome:
 		return false
-	case job.Interval == 0:
-		return m.becomesPrevious(h, job.Name)
+	case j.countsOnlyClaims() && !m.predatesClaims(h):
+		return h.claim.isRun
+	case j.Interval == 0 && j.Schedule == "":
+		return m.becomesPrevious(h, j.Name)
 	}
-	return h.mode == locktable.Exclusive || !m.isExclusiveJob[job.Name]
+	return h.mode == locktable.Exclusive || !j.isExclusive
 }
 
 // endWork is called once for each name of a hold, when its work has ended.
 func (m *Model) endWork(h *hold, name string, outcome locktypes.Outcome) {
-	if job := m.jobs[name]; job != nil && m.isRun(job, h, outcome) {
-		job.Token, job.Outcome, m.isOldJob[name] = h.token, outcome, false
+	if j := m.jobs[name]; j != nil && m.isRun(j, h, outcome) {
+		j.Token, j.Outcome, j.took, j.isOld = h.token, outcome, h.took, false
 		if outcome == locktypes.Succeeded {
-			job.LastSuccess = h.releasedAt
+			j.LastSuccess = h.releasedAt
 		}
 	}
-	if outcome != locktypes.Succeeded || h.mode != locktable.Exclusive {
+	if outcome != locktypes.Succeeded || h.mode != locktable.Exclusive || (!h.claim.isRun && !m.predatesClaims(h)) {
 		return
 	}
 	for _, w := range m.locks[name].queue {
@@ -122,10 +157,18 @@ func (m *Model) isSkippedAtOnce(a *locktable.Acquire) bool {
 	if isUnstarted(a) {
 		return !slices.ContainsFunc(a.Names, func(name string) bool { return m.jobs[name] != nil })
 	}
-	l := m.locks[a.Names[0]]
-	return retriesFailed(a) && l != nil && slices.ContainsFunc(l.holders, func(h *hold) bool {
-		return m.Retained(h.token) && h.mode == locktable.Exclusive && h.result.Outcome == locktypes.Succeeded
-	})
+	return retriesFailed(a) && m.retainedSuccess(a.Names[0]) != nil
+}
+
+// retainedSuccess returns the exclusive hold of a lock that is retained after a success, or nil.
+func (m *Model) retainedSuccess(name string) *hold {
+	if l := m.locks[name]; l != nil && len(l.holders) > 0 {
+		h := l.holders[0]
+		if m.Retained(h.token) && h.mode == locktable.Exclusive && h.result.Outcome == locktypes.Succeeded {
+			return h
+		}
+	}
+	return nil
 }
 
 // failUnstarted grants h, records a failure for its jobs, and undoes the grant.
@@ -142,13 +185,13 @@ func (m *Model) forgetJob(name string) locktable.Reply {
 	switch {
 	case m.version < locktable.VersionJobs || !validName(name):
 		return locktable.Reply{Code: locktable.Invalid}
-	case m.jobs[name] == nil:
+	case m.jobs[name] == nil && m.ledgers[name] == nil:
 		return locktable.Reply{Code: locktable.Gone}
 	}
-	delete(m.jobs, name)
-	delete(m.isExclusiveJob, name)
-	if m.lastRuns[name].result.Outcome < locktypes.Failed {
+	if m.jobs[name] != nil && m.lastRuns[name].result.Outcome < locktypes.Failed {
 		delete(m.lastRuns, name)
 	}
+	delete(m.jobs, name)
+	delete(m.ledgers, name)
 	return locktable.Reply{Code: locktable.OK}
 }

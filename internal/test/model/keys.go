@@ -100,7 +100,7 @@ func (m *Model) changeKeys(s *sessionState, cmd *locktable.UpdateKeys) locktable
 		return reply
 	}
 	for i, u := range cmd.Keys {
-		m.markJob(i, u.Name, locktable.Exclusive, cmd.Options)
+		m.markJob(i, u.Name, locktable.Exclusive, cmd.Options, claim{})
 		m.changeKey(s, &u, cmd)
 		if u.Action == locktable.KeyPut && reply.Token == 0 {
 			reply.Token = m.lastToken

@@ -80,7 +80,7 @@ func (m *Model) releaseLease(cmd *locktable.ReleaseLease) locktable.Reply {
 		return locktable.Reply{Code: locktable.OK, Token: cmd.Token}
 	}
 	m.emitRevoked(h, locktable.Released)
-	m.recordRun(h, locktable.Released)
+	m.recordRun(h, locktable.Released, m.clock)
 	h.lease = retainedLeaseID(h.lease, h.token)
 	h.originalEndReason = locktable.Released
 	h.lockDelay = 0
@@ -94,7 +94,7 @@ func (m *Model) detachLease(h *hold) {
 	m.emitRevoked(h, locktable.HandedOver)
 	m.removeHold(h)
 	h.result = locktable.Result{} // the work continues under the new lease
-	m.recordRun(h, locktable.HandedOver)
+	m.recordRun(h, locktable.HandedOver, m.clock)
 	m.recordEnd(h, locktable.HandedOver)
 }
 
@@ -139,6 +139,7 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 		limit:         old.limit,
 		account:       account,
 		slots:         slots,
+		claim:         old.claim,
 	}, leaseDuration(cmd.TTL))
 	r.Previous, r.PreviousResult = previous, locktable.Result{}
 	return r

@@ -182,6 +182,12 @@ func (m *Model) grantWaiters(l *lock) {
 				return
 			}
 			if m.isWaiting(w) && m.otherLocksCanGrant(w, l) {
+				if m.holdsBackRun(w) {
+					if w.outcome.Code == 0 {
+						return // w stays at the head of the queue
+					}
+					continue
+				}
 				if m.isDuplicateLease(w.req.Names, w.req.LeaseID) {
 					m.failWaiter(w, locktable.AlreadyHeld) // removes w from the queue
 					continue

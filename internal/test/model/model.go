@@ -17,6 +17,7 @@ type Model struct {
 	embargoEnd       time.Duration
 	incarnation      [16]byte
 	version          uint64 // cluster version
+	lastOldToken     uint64 // last token before cluster version 9
 
 	sessions      map[session.ID]*sessionState
 	endedSessions []*sessionState // ended sessions that are not yet cleaned up
@@ -25,11 +26,10 @@ type Model struct {
 	// deletedLockEnds maps the name of a deleted lock to the way in which its last hold ended, if
 	// that end was abnormal (see isAbnormal).
 	deletedLockEnds map[string]locktable.HoldEnd
-	deadlines       []deadline      // in firing order
-	lastRuns        map[string]run  // by lock name
-	jobs            map[string]*Job // by lock name
-	isExclusiveJob  map[string]bool // jobs whose shared holds are not runs
-	isOldJob        map[string]bool // see copyRunToJob
+	deadlines       []deadline         // in firing order
+	lastRuns        map[string]run     // by lock name
+	jobs            map[string]*job    // by lock name
+	ledgers         map[string]*ledger // by lock name
 	// needsRepair is true for a name whose last exclusive hold left unfinished work.
 	needsRepair map[string]bool
 
@@ -112,6 +112,10 @@ type hold struct {
 	releasedAt        uint64           // Unix time of that report in milliseconds, or 0
 	isUndone          bool             // a Cancel ends the hold, which then does not count as the previous hold
 
+	claim     claim // set until the work has ended
+	grantedAt time.Duration
+	took      time.Duration // duration of the work, once it has ended
+
 	revision uint64        // of a key
 	keyTTL   time.Duration // last TTL of a key, without the margin
 	promised time.Duration // time below which a key cannot be trimmed
@@ -128,6 +132,8 @@ type waiter struct {
 	outcome   locktable.Reply // Code is 0 until the wait is resolved
 	queuedAt  time.Duration
 	isSkipped bool // a holder has succeeded in the current entry
+	claim     claim
+	recheckAt time.Duration // see scheduleRecheck; 0 if there is none
 }
 
 // queuePos is a position in a queue. Waiters are ordered by descending priority and then by log
@@ -149,11 +155,10 @@ func New() *Model {
 		locks:           map[string]*lock{},
 		holds:           map[uint64]*hold{},
 		deletedLockEnds: map[string]locktable.HoldEnd{},
-		isExclusiveJob:  map[string]bool{},
-		isOldJob:        map[string]bool{},
 		needsRepair:     map[string]bool{},
 		lastRuns:        map[string]run{},
-		jobs:            map[string]*Job{},
+		jobs:            map[string]*job{},
+		ledgers:         map[string]*ledger{},
 	}
 }
 
@@ -235,6 +240,9 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 	case *locktable.Upgrade:
 		if m.version == 1 && len(m.endedSessions) > 0 {
 			return locktable.Reply{Code: locktable.Ignored}
+		}
+		if m.version < locktable.VersionPeriods && c.Version >= locktable.VersionPeriods {
+			m.lastOldToken = m.lastToken
 		}
 		m.version = max(m.version, c.Version)
 	case *locktable.RaiseTokens:

@@ -3,6 +3,7 @@ package model
 import (
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -75,19 +76,32 @@ func (h *hold) report(o *locktable.Options) {
 	}
 }
 
+// outcome returns the outcome of the work under a hold that has ended for the given reason.
+func (h *hold) outcome(reason locktable.EndReason) locktypes.Outcome {
+	if h.result.Outcome == locktypes.NoOutcome && isAbnormal(reason) {
+		return locktypes.Interrupted
+	}
+	return h.result.Outcome
+}
+
 // recordRun makes h the last run of its locks. A lost hold without a report is on record only for
 // a job. For other locks, the abnormal end implies the outcome.
-func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
+func (m *Model) recordRun(h *hold, reason locktable.EndReason, at time.Duration) {
 	if m.version < locktable.VersionOptions {
 		return
 	}
 	r := run{end: locktable.HoldEnd{How: reason, Token: h.token}, result: h.result}
-	if r.result.Outcome == locktypes.NoOutcome && isAbnormal(reason) {
-		r.result.Outcome = locktypes.Interrupted
-	}
+	r.result.Outcome = h.outcome(reason)
 	continues := reason == locktable.HandedOver && r.result.Outcome == locktypes.NoOutcome
 	endsWork := m.version >= locktable.VersionJobs && !h.isRecorded && !continues
-	h.isRecorded = true
+	if !h.isRecorded {
+		h.isRecorded, h.took = true, max(at-h.grantedAt, 0)
+	}
+	// Breaking a run without a schedule does not use up its attempt.
+	isExcused := reason == locktable.Broken && !h.claim.isScheduled && r.result.Outcome != locktypes.Succeeded
+	if endsWork && h.claim.hasPeriod() && !isExcused {
+		m.recordAttempt(h.names[0], h.claim, r.result.Outcome)
+	}
 	for _, name := range h.names {
 		if endsWork {
 			m.endWork(h, name, r.result.Outcome)
@@ -105,6 +119,9 @@ func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
 		if m.jobs[name] == nil && h.result.Outcome == locktypes.NoOutcome {
 			delete(m.lastRuns, name)
 		}
+	}
+	if endsWork {
+		h.claim = claim{}
 	}
 }
 

@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -29,6 +30,13 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 			{NotStarted: true, Result: locktable.Result{Outcome: locktypes.Failed}},
 			{ExpectEvery: time.Hour},
 			{UnixMilli: 1},
+			{StartedAt: 1},
+			{Attempts: 1},
+			{Completed: 1},
+			{Every: "1s"},
+			{Period: locktable.Period{Start: 1000, End: 2000}},
+			{Every: "1s", Period: locktable.Period{Start: 1000, End: 2000}, UnixMilli: 1000},
+			{Every: "1s", Period: locktable.Period{Start: 1000, End: 2000}, StartedAt: 1000, Completed: 1, UnixMilli: 1000},
 			{Liveness: []byte{1}},
 			{HoldSpan: make([]byte, locktypes.TraceContextLen)},
 			{Result: locktable.Result{Outcome: locktypes.Failed}},
@@ -42,7 +50,8 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 	case *locktable.Acquire:
 		o.Jobs = uint64(max(randomInt(t, "jobs", 40)-32, 0))
 		if h.model.Version() >= locktable.VersionJobs {
-			addJobOptions(t, c, o)
+			o.UnixMilli = h.nodeTime(t)
+			h.addJobOptions(t, c, o)
 		}
 	case *locktable.UpdateKeys:
 		if randomInt(t, "key of a job", 8) < 7 {
@@ -50,10 +59,13 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 		}
 		o.Jobs = 1
 	case *locktable.Release, *locktable.ReleaseLease:
-		o.Lost, o.UnixMilli = randomInt(t, "lost", 6) == 5, uint64(1+randomInt(t, "wall clock", 100))
+		o.Lost, o.UnixMilli = randomInt(t, "lost", 6) == 5, h.nodeTime(t)
 		_, isRelease := c.(*locktable.Release)
 		o.Unused = isRelease && randomInt(t, "unused", 8) == 7
 		o.Result.Outcome = locktypes.Outcome(randomInt(t, "outcome", 4))
+		if h.usesRuns && randomInt(t, "success", 3) == 2 {
+			o.Result.Outcome = locktypes.Succeeded
+		}
 		if o.Result.Outcome != locktypes.NoOutcome && randomInt(t, "details", 3) > 0 {
 			o.Result.HasExitCode, o.Result.Message = true, "text"
 			o.Result.ExitCode = pick(t, "exit code", []uint32{0, 1, 3, 1<<32 - 1})
@@ -72,15 +84,21 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 	}
 }
 
-// addJobOptions sometimes adds options of cluster version 8, and adapts the request to them.
-func addJobOptions(t *rapid.T, a *locktable.Acquire, o *locktable.Options) {
+// addJobOptions sometimes adds the options of jobs, and adapts the request to them.
+func (h *history) addJobOptions(t *rapid.T, a *locktable.Acquire, o *locktable.Options) {
+	if h.addPeriodOptions(t, a, o) {
+		return
+	}
 	o.ExpectEvery = time.Duration(max(randomInt(t, "interval", 20)-17, 0)) * time.Hour
 	switch n := randomInt(t, "job option", 20); {
 	case a.LeaseTTL != 0:
 	case n == 19:
 		a.Wait, a.MinHold, o.NotStarted, o.Result.Outcome = 0, 0, true, locktypes.Failed
 	case n%2 == 1 && len(a.Names) == 1 && a.Mode == locktable.Exclusive:
-		a.MinHold, o.RetryFailed = max(a.MinHold, 10*time.Second), true
+		a.MinHold, o.RetryFailed = cmp.Or(a.MinHold, h.periodLength), true
+		if randomInt(t, "unstamped", 20) == 19 {
+			o.UnixMilli = 0
+		}
 	}
 }
 
@@ -94,7 +112,11 @@ func (h *history) runCommand(t *rapid.T) locktable.Command {
 	if randomInt(t, "forget", 30) == 29 {
 		return &locktable.ForgetJob{Name: name}
 	}
+	h.advancePeriod(t)
 	holder, action := h.randomHolder(t, name), randomInt(t, "run action", 8)
+	if h.model.Version() == locktable.VersionJobs && holder.Token != 0 && randomInt(t, "upgrade", 6) == 5 {
+		return &locktable.Upgrade{Term: h.term, Version: locktable.VersionPeriods}
+	}
 	if h.model.Retained(holder.Token) && action < 6 {
 		if action%2 == 0 {
 			h.clock = max(h.clock, holder.Until)
@@ -104,8 +126,13 @@ func (h *history) runCommand(t *rapid.T) locktable.Command {
 	switch {
 	case holder.Token == 0, action < 2:
 		a := &locktable.Acquire{
-			Request: h.request(t), Names: []string{name}, Mode: locktable.Exclusive, Wait: locktable.Forever,
-			Owner: 10 + h.index,
+			Request: h.request(t), Names: []string{name}, Mode: locktable.Exclusive, Owner: 10 + h.index,
+			Wait:     pick(t, "run wait", []time.Duration{locktable.Forever, locktable.Forever, 0, time.Second}),
+			Delay:    pick(t, "run delay", []time.Duration{0, 0, 0, 3 * time.Second}),
+			Priority: pick(t, "run priority", []uint8{0, 0, 0, 0, 1}),
+		}
+		if randomInt(t, "run lease", 6) == 5 {
+			a.LeaseID, a.LeaseTTL = h.randomLeaseID(t), h.randomLeaseTTL(t)
 		}
 		h.addMinHold(t, a)
 		return a

@@ -103,8 +103,12 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	if !m.assignAccount(s, a.For) {
 		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.HoldQuota})
 	}
+	c := m.claimOf(a)
+	if code := m.checkClaim(a, c); code != 0 {
+		return m.storeReply(s, a.Seq, locktable.Reply{Code: code})
+	}
 	for i, name := range a.Names {
-		m.markJob(i, name, a.Mode, a.Options)
+		m.markJob(i, name, a.Mode, a.Options, c)
 	}
 	for _, name := range a.Names {
 		m.cleanUp(name)
@@ -112,44 +116,52 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	if reply, ok := m.immediateReply(s, a); ok {
 		return m.storeReply(s, a.Seq, reply)
 	}
+	if code := m.checkRun(a, c); code != 0 {
+		return m.storeReply(s, a.Seq, locktable.Reply{Code: code})
+	}
 	if m.isSkippedAtOnce(a) {
 		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.Skipped})
 	}
+	return m.storeReply(s, a.Seq, m.grantOrEnqueue(s, asRun(a, c), c))
+}
+
+// grantOrEnqueue returns the reply to a request that needs a new hold.
+func (m *Model) grantOrEnqueue(s *sessionState, a *locktable.Acquire, c claim) locktable.Reply {
 	pos := queuePos{a.Priority, m.index}
-	admitted := m.clock >= m.embargoEnd
+	admitted := m.clock >= m.embargoEnd && (a.Wait == 0 || m.retryTime(a.Names[0], c) == 0)
 	for _, name := range a.Names {
 		l := m.locks[name]
 		admitted = admitted && (l == nil || m.canGrant(l, a, pos))
 	}
 	if admitted && m.isDuplicateLease(a.Names, a.LeaseID) {
-		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.AlreadyHeld})
+		return locktable.Reply{Code: locktable.AlreadyHeld}
 	}
 	if !admitted && a.Wait == 0 {
 		r := locktable.Reply{Code: locktable.Held}
 		if l := m.locks[a.Names[0]]; m.clock < m.embargoEnd {
 			r.Code = locktable.Embargo
 		} else if l != nil {
-			r.Ahead = m.queueLen(l)
+			r.Code, r.Ahead = m.refusal(l, c, locktable.Held), m.queueLen(l)
 		}
-		return m.storeReply(s, a.Seq, r)
+		return r
 	}
 	if !admitted && a.For != nil && a.For.Waits > 0 && m.usage(s.account).Waits >= int(a.For.Waits) {
-		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.WaitQuota})
+		return locktable.Reply{Code: locktable.WaitQuota}
 	}
-	w := &waiter{queuePos: pos, seq: a.Seq, session: s, req: a, deadline: addSaturating(m.clock, a.Wait)}
+	w := &waiter{queuePos: pos, seq: a.Seq, session: s, req: a, claim: c, deadline: addSaturating(m.clock, a.Wait)}
 	if !admitted && m.findBlocked(w).isOnCycle(w) {
-		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.Deadlock})
+		return locktable.Reply{Code: locktable.Deadlock}
 	}
 	for _, name := range a.Names {
 		m.getOrCreateLock(name, a.Limit)
 	}
 	if !admitted {
-		return m.storeReply(s, a.Seq, m.enqueue(w))
+		return m.enqueue(w)
 	}
 	if isUnstarted(a) {
-		return m.storeReply(s, a.Seq, m.failUnstarted(m.newHold(s, a)))
+		return m.failUnstarted(m.newHold(s, a, c))
 	}
-	return m.storeReply(s, a.Seq, m.grant(m.newHold(s, a), leaseDuration(a.LeaseTTL)))
+	return m.grant(m.newHold(s, a, c), leaseDuration(a.LeaseTTL))
 }
 
 // validName does not call the lock table's rule, so that the model can detect a change to it.
@@ -204,7 +216,9 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 			}
 			if a.Reentrant && h.mode == a.Mode && len(h.names) == 1 {
 				h.reentryDepth++
-				m.extendMinHold(h, a)
+				if !h.claim.hasPeriod() {
+					m.extendMinHold(h, a)
+				}
 				if m.version >= locktable.VersionKeyGuard {
 					h.lockDelay = max(h.lockDelay, a.Delay)
 				}
@@ -254,6 +268,7 @@ func (m *Model) enqueue(w *waiter) locktable.Reply {
 	}
 	w.session.waiters[w.seq], w.queuedAt = w, m.clock
 	m.scheduleTimeout(w)
+	m.scheduleFirstRecheck(w)
 	m.grantFreedLocks()
 	return r
 }

@@ -72,7 +72,7 @@ func (m *Model) Lock(name string) (v locktable.View, ok bool) {
 				Seq:      w.seq,
 				Owner:    w.req.Owner,
 				Mode:     w.req.Mode,
-				Standby:  retriesFailed(w.req),
+				Standby:  retriesFailed(w.req) || w.claim.hasPeriod(),
 				Until:    w.deadline,
 				Names:    w.req.Names,
 				Value:    w.req.Value,
