@@ -18,7 +18,8 @@ import (
 )
 
 // TestMixedVersionUpgrade upgrades a cluster under load, rolls it back and upgrades it again. This
-// covers every combination of old and new leaders, followers and clients.
+// covers every combination of old and new leaders, followers and clients. Jobs of the old CLI must
+// succeed only once across the second upgrade.
 func TestMixedVersionUpgrade(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
@@ -57,6 +58,9 @@ func TestMixedVersionUpgrade(t *testing.T) {
 		mf.restartWith(mf.machinesRunning(mf.currentBinary)[0], oldBinary)
 	}
 	mf.isPinned = false
+	jobs := startOldJobs(mf)
+	mf.restartWith(mf.machines[0], mf.currentBinary)
+	jobs.checkScheduleIsRejected(mf.machines[0], mf.machines[1])
 	for len(mf.machinesRunning(oldBinary)) > 0 {
 		mf.restartWith(mf.machinesRunning(oldBinary)[0], mf.currentBinary)
 	}
@@ -67,6 +71,7 @@ func TestMixedVersionUpgrade(t *testing.T) {
 	}
 	mf.load.awaitProgress()
 	requests := mf.load.finish()
+	jobs.checkAfterUpgrade()
 	checkOldKey(t, g)
 	t.Logf("%d restarts with another binary, %d requests", mf.restarts, requests)
 }
