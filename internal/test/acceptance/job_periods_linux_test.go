@@ -33,45 +33,25 @@ hang) trap '' TERM; sleep 600 ;;
 kill) kill -9 "$HOST_PID"; sleep 600 ;;
 esac`
 
+// periodLine is the crontab line of a job. The limits only shorten the failed attempts.
+const periodLine = `HOST_PID=$$ exec "$0" lock "$1" --every "$2" --at-most 3s --ttl 6s --stop-time 200ms -c "$3"`
+
 // TestPitfallJobSucceedsOncePerPeriod runs one crontab line on three hosts. In each period, up to
-// two attempts fail, hang or are killed, and sometimes the cluster's leader is killed too.
+// two attempts fail, hang or are killed, and sometimes the cluster's leader is killed too. Several
+// jobs run at once, because most of their time passes in retry delays.
 func TestPitfallJobSucceedsOncePerPeriod(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	const name = "jobs/nightly"
-	cluster, dir := testcluster.StartProcesses(t, 3), t.TempDir()
+	const jobsAtOnce = 4
+	cluster := testcluster.StartProcesses(t, 3)
 	c := newClient(t, cluster.Endpoints(), time.Minute)
-	line := fmt.Sprintf(`HOST_PID=$$ exec "$0" lock %s --at-least 1h --retry-failed --wait 2m --at-most 3s `+
-		`--expect-every 2h -E 0 --ttl 6s --stop-time 200ms -c "$1"`, name)
-	binary, attempts := testcluster.Binary(t), filepath.Join(dir, "attempts")
 	r, totals := rand.New(rand.NewPCG(seeds.First(t), 0)), map[string]int{}
-	var lastToken uint64
-	for period := range seeds.EnvInt(t, "LOCKD_PERIODS", 4) {
-		var plan []string
-		for range r.IntN(3) {
-			plan = append(plan, oneOf(r, "fail", "hang", "kill"))
+	for first := 0; first < seeds.EnvInt(t, "LOCKD_PERIODS", jobsAtOnce); first += jobsAtOnce {
+		var periods []*jobPeriod
+		for i := range jobsAtOnce {
+			periods = append(periods, startPeriod(t, r, fmt.Sprintf("jobs/%d/report", first+i), cluster.Endpoints()))
 		}
-		plan = append(plan, "succeed")
-		if err := os.WriteFile(attempts, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		var hosts sync.WaitGroup
-		var outputs [3][]byte
-		var codes [3]int
-		for i := range outputs {
-			cmd := exec.CommandContext(t.Context(), "sh", "-c", line, binary, periodScript)
-			cmd.Dir, cmd.Env = dir, []string{
-				"PATH=" + os.Getenv("PATH"), "PLAN=" + strings.Join(plan, ",") + ",",
-				"LOCKD_ENDPOINTS=" + strings.Join(cluster.Endpoints(), ","), "LOCKD_TIMEOUT=1m",
-			}
-			skew := randomDuration(r, 300*time.Millisecond)
-			hosts.Go(func() {
-				pause(t.Context(), skew)
-				outputs[i], _ = cmd.CombinedOutput()
-				codes[i] = cmd.ProcessState.ExitCode()
-			})
-		}
-		if r.IntN(4) == 0 {
+		if r.IntN(3) > 0 {
 			leader := leaderProcess(t, c, cluster)
 			pause(t.Context(), randomDuration(r, 500*time.Millisecond))
 			cluster.Kill(leader)
@@ -79,24 +59,71 @@ func TestPitfallJobSucceedsOncePerPeriod(t *testing.T) {
 			cluster.WaitReady()
 			totals["leader killed"]++
 		}
-		hosts.Wait()
-
-		var wantCodes [3]int
-		var want []client.Outcome
-		for i, fate := range plan {
-			totals[fate]++
-			wantCodes[i], want = fates[fate].code, append(want, fates[fate].outcome)
+		for _, p := range periods {
+			p.check(t, c)
+			for _, fate := range p.plan {
+				totals[fate]++
+			}
 		}
-		slices.Sort(codes[:])
-		slices.Sort(wantCodes[:])
-		ran, err := os.ReadFile(attempts)
-		if err != nil || !slices.Equal(strings.Fields(string(ran)), plan) || codes != wantCodes {
-			t.Fatalf("period %d: got attempts %q (%v) and exit codes %v, want %v and %v; output: %q",
-				period, ran, err, codes, plan, wantCodes, outputs)
-		}
-		lastToken = endPeriod(t, c, name, lastToken, want)
 	}
 	t.Log(totals)
+}
+
+// jobPeriod is one period of a job on three hosts.
+type jobPeriod struct {
+	name, attemptsFile string
+	plan               []string // The fate of each attempt.
+	hosts              sync.WaitGroup
+	outputs            [3][]byte
+	codes              [3]int
+}
+
+// startPeriod starts the hosts of a job whose period begins now and lasts a minute.
+func startPeriod(t *testing.T, r *rand.Rand, name string, endpoints []string) *jobPeriod {
+	t.Helper()
+	binary, dir := testcluster.Binary(t), t.TempDir()
+	p := &jobPeriod{name: name, attemptsFile: filepath.Join(dir, "attempts")}
+	for range r.IntN(3) {
+		p.plan = append(p.plan, oneOf(r, "fail", "hang", "kill"))
+	}
+	p.plan = append(p.plan, "succeed")
+	if err := os.WriteFile(p.attemptsFile, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	schedule := fmt.Sprint(time.Now().Second(), " * * * * *")
+	for i := range p.outputs {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", periodLine, binary, name, schedule, periodScript)
+		cmd.Dir, cmd.Env = dir, []string{
+			"PATH=" + os.Getenv("PATH"), "PLAN=" + strings.Join(p.plan, ",") + ",",
+			"LOCKD_ENDPOINTS=" + strings.Join(endpoints, ","), "LOCKD_TIMEOUT=1m",
+		}
+		skew := randomDuration(r, 300*time.Millisecond)
+		p.hosts.Go(func() {
+			pause(t.Context(), skew)
+			p.outputs[i], _ = cmd.CombinedOutput()
+			p.codes[i] = cmd.ProcessState.ExitCode()
+		})
+	}
+	return p
+}
+
+// check waits for the hosts, and compares their attempts and exit codes with the plan.
+func (p *jobPeriod) check(t *testing.T, c *client.Client) {
+	t.Helper()
+	p.hosts.Wait()
+	var wantCodes [3]int
+	var want []client.Outcome
+	for i, fate := range p.plan {
+		wantCodes[i], want = fates[fate].code, append(want, fates[fate].outcome)
+	}
+	slices.Sort(p.codes[:])
+	slices.Sort(wantCodes[:])
+	ran, err := os.ReadFile(p.attemptsFile)
+	if err != nil || !slices.Equal(strings.Fields(string(ran)), p.plan) || p.codes != wantCodes {
+		t.Fatalf("%s: got attempts %q (%v) and exit codes %v, want %v and %v; output: %q",
+			p.name, ran, err, p.codes, p.plan, wantCodes, p.outputs)
+	}
+	checkOutcomes(t, c, p.name, want)
 }
 
 var fates = map[string]struct {
@@ -107,28 +134,20 @@ var fates = map[string]struct {
 	"hang": {76, client.OutcomeInterrupted}, "kill": {-1, client.OutcomeInterrupted},
 }
 
-// endPeriod checks the recorded outcomes of the runs after a token, and returns the last token. It
-// ends the period by forgetting the job, so that no result depends on the speed of the machine.
-func endPeriod(t *testing.T, c *client.Client, name string, after uint64, want []client.Outcome) uint64 {
+// checkOutcomes checks the recorded outcomes of a job's runs, of which the last has succeeded.
+func checkOutcomes(t *testing.T, c *client.Client, name string, want []client.Outcome) {
 	t.Helper()
 	table, err := c.Jobs(t.Context(), name)
 	if err != nil || len(table.Jobs) != 1 || table.Jobs[0].Status != client.JobSucceeded {
 		t.Fatalf("Jobs = %+v, %v; want one success", table, err)
 	}
-	token := table.Jobs[0].Last.Token
-	if err := c.ForgetJob(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
 	history, err := c.QueryHistory(t.Context(), client.HistoryQuery{Name: name, Limit: 10})
 	slices.SortFunc(history.Holds, func(a, b client.HoldRecord) int { return cmp.Compare(a.Token, b.Token) })
 	var got []client.Outcome
 	for _, h := range history.Holds {
-		if h.Token > after {
-			got = append(got, h.Result.Outcome)
-		}
+		got = append(got, h.Result.Outcome)
 	}
 	if err != nil || !slices.Equal(got, want) {
-		t.Fatalf("got the recorded outcomes %v (%v), want %v", got, err, want)
+		t.Fatalf("%s has the recorded outcomes %v (%v), want %v", name, got, err, want)
 	}
-	return token
 }

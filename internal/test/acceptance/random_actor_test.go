@@ -149,8 +149,7 @@ type request struct {
 	isCandidate bool
 	isOffered   bool // Another actor has acquired the lease.
 	minHold     time.Duration
-	retryFailed bool
-	calledAt    time.Time // Start of the minimum hold time with retryFailed.
+	hasSchedule bool
 	// prevToken is the highest token before the request. The granted token must be higher.
 	prevToken uint64
 
@@ -222,7 +221,7 @@ func (a *actor) options(req request) []client.Option {
 		a.count("successor prepared")
 		pause(ctx, preparation)
 	}))
-	reenterable := len(req.names) == 1 && req.mode != client.ModeSlot && !req.isLease
+	reenterable := len(req.names) == 1 && req.mode != client.ModeSlot && !req.isLease && !req.hasSchedule
 	if reenterable && a.rand.IntN(3) > 0 {
 		options = append(options, client.Reentrant())
 		a.releases.startReentry(req, a.parent)

@@ -1,7 +1,6 @@
 package acceptance
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -264,7 +263,7 @@ func (o *oracle) checkPair(name string, a, b *claim) {
 }
 
 // checkMinimumHolds checks that no conflicting hold started within a minimum hold time. A break or
-// a handover cancels the minimum.
+// a handover cancels the minimum, and a run of a job has a period instead.
 func (o *oracle) checkMinimumHolds() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -273,27 +272,20 @@ func (o *oracle) checkMinimumHolds() {
 		if g == nil || g.broken || g.handover || c.mode == client.ModeSlot {
 			continue
 		}
-		if c.retryFailed && g.result.Outcome != client.OutcomeSucceeded {
-			if g.endedRetained {
-				o.w.fail("minimum hold", c.names[0], "%v was retained without a success", c)
-			}
+		if g.run.hasPeriod() && g.endedRetained {
+			o.w.fail("minimum hold", c.names[0], "%v is a run, but was retained", c)
+		}
+		if g.run.mayHavePeriod {
 			continue
 		}
 		o.w.count("minimum hold")
-		start := g.start
-		if c.retryFailed {
-			start = cmp.Or(g.queuedAt, start)
-		}
 		for _, next := range o.grants {
 			conflicts := next.token > g.token && next.token != g.successor && slices.Contains(next.names, c.names[0]) &&
 				(next.mode != client.ModeShared || g.mode != client.ModeShared)
 			// Cluster time stops while there is no leader, and an entry can be applied long after
 			// its timestamp. Either clock can therefore underestimate the duration of a hold, so
 			// use the longer of the durations in cluster time and in fake time.
-			elapsed := max(next.start.clock-start.clock, next.start.appliedAt.Sub(start.appliedAt))
-			if c.retryFailed {
-				elapsed = max(elapsed, next.start.appliedAt.Sub(c.calledAt))
-			}
+			elapsed := max(next.start.clock-g.start.clock, next.start.appliedAt.Sub(g.start.appliedAt))
 			if conflicts && elapsed < c.minHold {
 				o.w.fail("minimum hold", c.names[0], "token %d was granted %v after %v, whose minimum is %v",
 					next.token, elapsed, c, c.minHold)

@@ -43,16 +43,17 @@ func (w *workload) monitorJobs(node int, c *lockd.Config) {
 func (o *oracle) checkJobRun(g *grant, name string) {
 	hasPrefix := slices.ContainsFunc(jobPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	continues := g.endReason == client.EndHandedOver && g.result.Outcome == client.OutcomeUnknown
-	if !hasPrefix || o.wasForgotten[name] || g.mode != client.ModeExclusive || continues {
+	j := o.job(name)
+	if !hasPrefix || j.wasForgotten || j.hasLateReport || g.mode != client.ModeExclusive || continues {
 		return
 	}
-	if g.isStandby && g.finalResult().Outcome == client.OutcomeUnknown {
-		return // This is not a run; the reference model covers the rule.
+	if j.hasRuns && (!g.run.hasPeriod() || g.finalResult().Outcome == client.OutcomeUnknown) {
+		return // This may not be a run; the reference model covers the rule.
 	}
 	var job locktable.JobDetails
-	for j := range o.table.JobTable() {
-		if j.Name == name {
-			job = j
+	for row := range o.table.JobTable() {
+		if row.Name == name {
+			job = row
 		}
 	}
 	// Without a report, the outcome follows from the end of the work. A break or a release can give

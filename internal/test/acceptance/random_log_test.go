@@ -43,11 +43,11 @@ type oracle struct {
 	forecasts       []expiryForecast
 	delayedReleases []delayedRelease
 
-	queuedAt     map[requestID]moment
-	undoneToken  uint64                   // Token of the last grant that its client has undone.
-	lastResults  map[string]client.Result // Result of the last run of each lock, if it is unambiguous.
-	standbys     map[requestID]*standby
-	wasForgotten map[string]bool // The lock may be missing from the job table.
+	queuedAt    map[requestID]moment
+	undoneToken uint64                   // Token of the last grant that its client has undone.
+	lastResults map[string]client.Result // Result of the last run of each lock, if it is unambiguous.
+	runs        map[requestID]*loggedRun
+	jobs        map[string]*loggedJob
 
 	highestTokens    map[string]uint64 // Like highestToken, for each lock.
 	writes           map[keyValue]*keyWrite
@@ -109,7 +109,7 @@ func newOracle(w *workload) *oracle {
 		sessions:   map[string]*loggedSession{}, highestTokens: map[string]uint64{}, writes: map[keyValue]*keyWrite{},
 		observedAt: map[string]time.Time{}, resourceVersions: map[keyValue]string{},
 		queuedAt: map[requestID]moment{}, lastResults: map[string]client.Result{},
-		wasForgotten: map[string]bool{}, standbys: map[requestID]*standby{},
+		runs: map[requestID]*loggedRun{}, jobs: map[string]*loggedJob{},
 	}
 }
 

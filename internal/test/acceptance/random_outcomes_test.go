@@ -35,7 +35,8 @@ type work struct {
 
 	lastResults []client.Result // Results of the last runs of its names, as far as they are unambiguous.
 	isReentered bool
-	isStandby   bool          // The request had RetryFailed.
+	run         loggedRun
+	isRecorded  bool          // The log has the success of the run.
 	previous    client.Result // Result of the previous hold, as in the reply to the request.
 	previousEnd client.EndReason
 	queuedAt    moment // Zero for an immediate grant.
@@ -72,15 +73,21 @@ func (a *actor) newResult() (r client.Result) {
 }
 
 // setResult usually sets a random result on a lock or lease, and returns that result.
-func (a *actor) setResult(c *claim, hold interface{ SetResult(r client.Result) error }) client.Result {
+func (a *actor) setResult(c *claim, hold resultSetter) client.Result {
 	r := a.newResult()
+	a.setGivenResult(c, hold, r)
+	return r
+}
+
+type resultSetter interface{ SetResult(r client.Result) error }
+
+func (a *actor) setGivenResult(c *claim, hold resultSetter, r client.Result) {
 	if r.Outcome != client.OutcomeUnknown {
 		if err := hold.SetResult(r); err != nil {
 			a.fail("unexpected error", c.names[0], "set the result of %v: %v", c, err)
 		}
 	}
 	a.oracle.allowReport(c.token, report{result: r})
-	return r
 }
 
 // unlock releases or forfeits a lock on which the given result has been set.
@@ -90,7 +97,14 @@ func (a *actor) unlock(ctx context.Context, req request, l *client.Lock, r clien
 		release, want.isLost = l.Forfeit, true
 	}
 	a.oracle.expectReport(l.Token(), l, want)
-	a.releaseLock(ctx, req, l, release)
+	a.releaseLock(ctx, req, l, func(ctx context.Context) error {
+		err := release(ctx)
+		isSuccess := req.hasSchedule && r.Outcome == client.OutcomeSucceeded && !want.isLost
+		if err == nil && isSuccess && !a.oracle.grantOf(l.Token()).isRecorded {
+			a.fail("success not recorded", req.names[0], "token %d of %v was unlocked", l.Token(), req.names)
+		}
+		return err
+	})
 }
 
 // exitError is like the error of a command that has failed.
@@ -203,16 +217,14 @@ func (o *oracle) recordRequest(command locktable.Command, reply locktable.Reply)
 	}
 	switch c := command.(type) {
 	case *locktable.Acquire:
+		o.recordRun(c, reply)
 		if reply.Code == locktable.Queued {
 			o.queuedAt[requestID{c.Session, c.Seq}] = o.latest
-			if c.Options != nil && c.Options.RetryFailed {
-				o.standbys[requestID{c.Session, c.Seq}] = &standby{name: c.Names[0]}
-			}
 		} else if reply.Code == locktable.Reentered && g != nil {
 			g.isReentered = true
 		}
 	case *locktable.ForgetJob:
-		o.wasForgotten[c.Name] = true
+		o.forgetJob(c.Name)
 	case *locktable.Cancel:
 		if reply.Code == locktable.Granted { // The same entry may have made the grant.
 			o.undoneToken = reply.Token
@@ -267,13 +279,14 @@ func (o *oracle) recordRelease(g *grant, options *locktable.Options) {
 // recordReplies records the replies to the requests that an entry has granted.
 func (o *oracle) recordReplies(command locktable.Command, applied *locktable.Applied) {
 	if c, ok := command.(*locktable.Acquire); ok && applied.Reply.Index == o.latest.index {
-		o.recordReply(applied.Reply, moment{}, c.Options != nil && c.Options.RetryFailed)
+		o.recordReply(applied.Reply, moment{})
+		o.checkRun(requestID{c.Session, c.Seq}, applied.Reply, "request")
 	}
 	for _, e := range applied.Effects {
 		if e.Kind == locktable.WaitEnded {
 			id := requestID{e.Session, e.Seq}
-			o.recordReply(e.Reply, o.queuedAt[id], o.standbys[id] != nil)
-			o.checkStandby(id, e.Reply.Code)
+			o.recordReply(e.Reply, o.queuedAt[id])
+			o.checkRun(id, e.Reply, "standby")
 		}
 	}
 	if c, ok := command.(*locktable.ForgetJob); ok && applied.Reply.Code == locktable.OK {
@@ -283,13 +296,12 @@ func (o *oracle) recordReplies(command locktable.Command, applied *locktable.App
 }
 
 // recordReply checks the previous result in a grant.
-func (o *oracle) recordReply(r locktable.Reply, queuedAt moment, isStandby bool) {
+func (o *oracle) recordReply(r locktable.Reply, queuedAt moment) {
 	if r.Code != locktable.Granted {
 		return
 	}
 	g := o.grants[r.Token]
 	g.previous, g.previousEnd, g.queuedAt = r.PreviousResult, r.Previous.How, queuedAt
-	g.isStandby = isStandby
 	if len(g.lastResults) < len(g.names) {
 		return
 	}

@@ -5,39 +5,47 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // notStarted is the result of every run that does not start, and of no other.
 var notStarted = client.Result{Outcome: client.OutcomeFailed, ExitCode: 127, HasExitCode: true}
 
-// standby is a queued request with RetryFailed.
-type standby struct {
-	name   string
-	isDone bool // A holder has succeeded since the request was queued.
+// runJob starts a job once or twice at the same time.
+func (a *actor) runJob(ctx context.Context) {
+	name := a.pickName(access.Hold)
+	if a.rand.IntN(3) > 0 {
+		name = name[:2] + "job" // Runs compete for this lock only with each other.
+	}
+	var starts sync.WaitGroup
+	for range 1 + a.rand.IntN(2) {
+		start := a.fork()
+		starts.Go(func() { start.standBy(ctx, name) })
+	}
+	starts.Wait()
 }
 
-// runJob stands by for a job, and runs it with a time limit.
-func (a *actor) runJob(ctx context.Context) {
-	req := a.newRequest()
-	req.retryFailed, req.calledAt = req.mode == client.ModeExclusive, time.Now()
-	req.minHold = randomDuration(a.rand, 500*time.Millisecond)
+// standBy waits for a job, and runs it with a time limit.
+func (a *actor) standBy(ctx context.Context, name string) {
+	req := a.newRequestFor(name)
+	jobOptions := a.makeRun(&req)
 	// The fraction keeps the limit from coinciding with the end of a pause.
 	limit := randomDuration(a.rand, 300*time.Millisecond) + time.Millisecond/2
 	var l *client.Lock
 	a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {
-		options = append(options, client.AtLeast(req.minHold), client.AtMost(limit), client.ExpectEvery(time.Hour))
-		if req.retryFailed {
-			options = append(options, client.RetryFailed())
+		options = append(slices.Concat(options, jobOptions), client.AtMost(limit))
+		switch {
+		case a.rand.IntN(8) == 0:
+			err = a.client.ReportNotStarted(ctx, req.names, notStarted, options...)
+		case req.isTry:
+			l, err = a.client.TryLock(ctx, req.names[0], options...)
+		default:
+			l, err = a.client.Lock(ctx, req.names[0], options...)
 		}
-		if a.rand.IntN(8) == 0 {
-			return a.client.ReportNotStarted(ctx, req.names, notStarted, options...)
-		}
-		l, err = a.client.Lock(ctx, req.names[0], options...)
 		return err
 	})
 	if l != nil {
@@ -45,10 +53,43 @@ func (a *actor) runJob(ctx context.Context) {
 	}
 }
 
+// makeRun turns req into a run with a schedule or a minimum hold time, and returns its options.
+func (a *actor) makeRun(req *request) (options []client.Option) {
+	schedule, isExclusive := a.scheduleOf(req.names[0]), req.mode == client.ModeExclusive
+	if schedule != "" && isExclusive && a.rand.IntN(4) > 0 {
+		req.hasSchedule = true
+		if a.rand.IntN(4) == 0 {
+			options = append(options, client.Attempts(1+a.rand.IntN(2)))
+		}
+		return append(options, client.Every(schedule))
+	}
+	req.minHold = randomDuration(a.rand, 500*time.Millisecond)
+	if schedule == "" {
+		options = append(options, client.ExpectEvery(time.Hour))
+	}
+	if isExclusive && (!req.isTry || a.rand.IntN(2) == 0) {
+		options = append(options, client.RetryFailed())
+	}
+	return append(options, client.AtLeast(req.minHold))
+}
+
+// scheduleOf returns the schedule of a job, or the empty string if the job declares an interval.
+func (w *workload) scheduleOf(name string) string {
+	return oneOf(w.seed.newRand("schedule of "+name), "", "1s", "3s")
+}
+
 // workWithLimit makes progress at random times, and sometimes never unlocks.
 func (a *actor) workWithLimit(ctx context.Context, req request, l *client.Lock, limit time.Duration) {
 	c := a.registerClaim(req, l, l.Slot())
-	result := a.setResult(c, l)
+	result := client.Result{Outcome: client.OutcomeSucceeded}
+	if a.rand.IntN(2) == 0 {
+		result = a.newResult()
+	}
+	a.setGivenResult(c, l, result)
+	if req.hasSchedule && result.Outcome == client.OutcomeSucceeded && l.Err() != nil {
+		result.Outcome = client.OutcomeInterrupted // A run that was told to stop never succeeds.
+		a.oracle.allowReport(c.token, report{result: result})
+	}
 	message := fmt.Sprintf("time limit of %v exceeded", limit)
 	overrun := report{client.Result{Outcome: client.OutcomeInterrupted, Message: message}, true}
 	a.oracle.allowReport(c.token, overrun)
@@ -85,23 +126,4 @@ func (a *actor) useJobTable(ctx context.Context) {
 			return a.client.ForgetJob(ctx, name)
 		})
 	}
-}
-
-// recordSuccess notes that the standbys of g's locks have nothing left to do.
-func (o *oracle) recordSuccess(g *grant) {
-	for _, s := range o.standbys {
-		s.isDone = s.isDone || (g.mode == client.ModeExclusive && slices.Contains(g.names, s.name))
-	}
-}
-
-// checkStandby checks that a wait is skipped after a success, and only then. A timeout in the entry
-// of the success comes first.
-func (o *oracle) checkStandby(id requestID, code locktable.Code) {
-	s := o.standbys[id]
-	delete(o.standbys, id)
-	isDone := s != nil && s.isDone
-	if (code == locktable.Skipped && !isDone) || (code == locktable.Granted && isDone) {
-		o.w.fail("standby", "", "the wait of %+v ended as %v", s, code)
-	}
-	o.w.countIf(s != nil, "standby "+code.String())
 }

@@ -44,6 +44,7 @@ func jobs() []job {
 		{"lease", 4, (*actor).useLease},
 		{"election", 3, (*actor).runElection},
 		{"counter", 5, (*actor).incrementCounter},
+		{"schedule", 2, (*actor).runScheduled},
 		{"query", 2, (*actor).query},
 	}
 }
