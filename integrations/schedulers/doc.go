@@ -4,9 +4,10 @@
 //
 // # Replica protocol
 //
-// A replica is a process that schedules two jobs at least once per second. It appends events to
-// the file "events" in its working directory, one per line, in the form "REPLICA JOB KIND [RUN
-// TOKEN]". REPLICA is the value of LOCKD_IDENTITY, and RUN is any unique word.
+// A replica is a process that schedules three jobs. It calls "hourly" and "work" at least once per
+// second, and appends their events to the file "events" in its working directory, one per line, in
+// the form "REPLICA JOB KIND [RUN TOKEN]". REPLICA is the value of LOCKD_IDENTITY, and RUN is any
+// unique word.
 //
 // The job "hourly" has a minimum hold time of one hour. It reports "start" and returns. Its client
 // has a TTL of five minutes, because a lock that expired before the start would block the job for
@@ -17,6 +18,12 @@
 // "stop", checks its lock, and reports "held" or "lost". After "held", the lock is therefore known
 // to have been valid from "start" to "stop".
 //
-// For both jobs, the replica reports "skip" or "error" when its scheduler observes a skipped or a
-// failed call.
+// The replica reports "skip" when its scheduler observes a skipped or missed call, and "error" when
+// it observes that the cluster is unavailable.
+//
+// The job "periodic" has a schedule with periods of two seconds, and the client of "hourly". After
+// each call, the replica appends "REPLICA OUTCOME START END" to the file "calls". OUTCOME is
+// "succeeded" or "failed" after a run, and "skipped" after a normal return without one. Any other end
+// has no line. START and END are Unix times in milliseconds that enclose the call. The first run in
+// each period fails. It is the one that can create the directory "period-N", where N is START / 2000.
 package schedulers

@@ -34,9 +34,17 @@ func pageExample(t *testing.T, page, text string) string {
 
 const cronImport = `import { Cron } from "@nestjs/schedule";`
 
-// cronDecorator replaces the import from NestJS. It calls the decorated method once.
-const cronDecorator = `const Cron = (_: string): MethodDecorator => (target, key) =>
-  void setImmediate(() => Reflect.get(target, key).call(target));`
+// cronDecorator replaces the import from NestJS. It calls the decorated method every second.
+const cronDecorator = `const Cron = (_: string, __: { timeZone: string }): MethodDecorator => (target, key) =>
+  void setInterval(() => Reflect.get(target, key).call(target).catch(console.error), 1000);`
+
+// celeryBeat runs the task in the process of beat. The task is due at once, because its last run
+// was more than an hour ago.
+const celeryBeat = `import datetime
+app.conf.beat_schedule["sync"]["last_run_at"] = app.now() - datetime.timedelta(hours=2)
+app.conf.task_always_eager = True
+app.Beat().run()
+`
 
 // TestDocumentedExamples runs the examples in docs/cron.md with their default clients. Only the
 // schedules are changed, so that the jobs run immediately.
@@ -47,14 +55,14 @@ func TestDocumentedExamples(t *testing.T) {
 		old, new string
 		command  func(t *testing.T, source string) []string
 	}{
-		{"APScheduler threads", `job("cron", minute=`, `job("cron", second=`, runPython("apscheduler")},
-		{"APScheduler asyncio", `, "cron", minute=`, `, "cron", second=`, runPython("apscheduler")},
-		{"Celery", "crontab(minute=0)", "1", func(t *testing.T, source string) []string {
-			return runPython("celery")(t, source+"app.conf.task_always_eager = True\napp.Beat().run()\n")
+		{"APScheduler threads", "CronTrigger(minute=", "CronTrigger(second=", runPython("apscheduler")},
+		{"APScheduler asyncio", "CronTrigger(minute=", "CronTrigger(second=", runPython("apscheduler")},
+		{"Celery", "crontab(minute=0)", "crontab(minute=0)", func(t *testing.T, source string) []string {
+			return runPython("celery")(t, source+celeryBeat)
 		}},
 		{"node-cron", `schedule("`, `schedule("* `, runTypeScript()},
 		{"NestJS", cronImport, cronDecorator, runTypeScript("--experimentalDecorators")},
-		{"gocron", `"* * * * *", false`, `"* * * * * *", true`, runGo},
+		{"gocron", "* * * * *", "* * * * * *", runGo},
 		{"Spring", "@Scheduled", "", runJava("spring")},
 		{"Quartz", "implements Job", "", runJava("quartz")},
 	} {
@@ -87,7 +95,6 @@ import (
 	"context"
 	"log"
 	"os"
-	"time"
 
 	"github.com/go-co-op/gocron/v2"
 	"github.com/lockd/lockd/client/go"

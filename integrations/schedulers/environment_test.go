@@ -49,8 +49,10 @@ func newClusterEnvironment(t *testing.T, nodes int) *environment {
 	t.Cleanup(func() {
 		_ = c.Close(t.Context()) // the node may be down
 		if t.Failed() {
-			events, _ := os.ReadFile(filepath.Join(env.dir, "events"))
-			t.Logf("events:\n%s", tail(string(events)))
+			for _, name := range []string{"events", "calls"} {
+				lines, _ := os.ReadFile(filepath.Join(env.dir, name))
+				t.Logf("%s:\n%s", name, tail(string(lines)))
+			}
 		}
 	})
 	return env

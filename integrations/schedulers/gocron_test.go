@@ -36,7 +36,7 @@ func runGocron(mode string) {
 	newClient := func(ttl time.Duration) *client.Client {
 		return must(client.New(client.Config{Endpoints: []string{os.Getenv("LOCKD_ENDPOINTS")}, TTL: ttl}))
 	}
-	c := newClient(ttl)
+	c, patient := newClient(ttl), newClient(5*time.Minute)
 	every := gocron.DurationJob(500 * time.Millisecond)
 	var scheduler gocron.Scheduler
 	if mode == "elector" {
@@ -46,7 +46,7 @@ func runGocron(mode string) {
 			gocron.WithSingletonMode(gocron.LimitModeReschedule)))
 	} else {
 		locker := must(cron.NewLocker[gocron.Lock](c, "jobs/", minHold))
-		hourlyLocker := must(cron.NewLocker[gocron.Lock](newClient(5*time.Minute), "jobs/", time.Hour))
+		hourlyLocker := must(cron.NewLocker[gocron.Lock](patient, "jobs/", time.Hour))
 		listen := gocron.WithGlobalJobOptions(gocron.WithEventListeners(lockErrorListener(gocron.AfterLockError)))
 		scheduler = must(gocron.NewScheduler(gocron.WithDistributedLocker(locker), listen))
 		must(scheduler.NewJob(every, gocron.NewTask(work, jobContext(locker.Context)), gocron.WithName("work")))
@@ -54,7 +54,27 @@ func runGocron(mode string) {
 			gocron.WithName("hourly"), gocron.WithDistributedJobLocker(hourlyLocker)))
 	}
 	scheduler.Start()
+	// This job has its own scheduler, because it uses neither the Locker nor the Elector.
+	plain := must(gocron.NewScheduler())
+	must(plain.NewJob(gocron.CronJob(periodicSchedule, true), gocron.NewTask(callPeriodic, patient)))
+	plain.Start()
 	select {}
+}
+
+func callPeriodic(ctx context.Context, c *client.Client) {
+	errFirstRun := errors.New("the first run in a period fails")
+	start, outcome := time.Now(), "skipped"
+	err := cron.RunOnce(c, "jobs/periodic", periodicSchedule, func(context.Context) error {
+		if os.Mkdir(fmt.Sprint("period-", start.UnixMilli()/periodLength.Milliseconds()), 0o700) == nil {
+			outcome = "failed"
+			return errFirstRun
+		}
+		outcome = "succeeded"
+		return nil
+	})(ctx)
+	if err == nil || errors.Is(err, errFirstRun) {
+		appendLine("calls", outcome, start.UnixMilli(), time.Now().UnixMilli())
+	}
 }
 
 type jobContext func(context.Context) (context.Context, context.CancelFunc)
@@ -112,8 +132,10 @@ func reportOutcome(job string, err error) {
 	}
 }
 
-func report(words ...any) {
-	file := must(os.OpenFile("events", os.O_WRONLY|os.O_APPEND, 0))
+func report(words ...any) { appendLine("events", words...) }
+
+func appendLine(name string, words ...any) {
+	file := must(os.OpenFile(name, os.O_WRONLY|os.O_APPEND, 0))
 	must(fmt.Fprintln(file, append([]any{os.Getenv("LOCKD_IDENTITY")}, words...)...))
 	must(0, file.Close())
 }

@@ -32,7 +32,6 @@ var java = javaproject.Project{
 
 // javaImports has the imports that docs/cron.md omits.
 const javaImports = `import io.github.lockd.*;
-import java.time.Duration;
 import org.quartz.*;
 import org.springframework.context.annotation.*;
 import org.springframework.scheduling.annotation.*;
@@ -51,7 +50,7 @@ const javaLauncher = `class Launcher {
             System.setProperty("org.quartz.scheduler.skipUpdateCheck", "true");
             Scheduler scheduler = org.quartz.impl.StdSchedulerFactory.getDefaultScheduler();
             scheduler.scheduleJob(JobBuilder.newJob(ReportJob.class).build(),
-                    TriggerBuilder.newTrigger().withSchedule(SimpleScheduleBuilder.repeatSecondlyForever()).build());
+                    TriggerBuilder.newTrigger().withSchedule(CronScheduleBuilder.cronSchedule("* * * * * ?")).build());
             scheduler.start();
         }
     }

@@ -57,6 +57,7 @@ func TestReplicas(t *testing.T) {
 				}
 				d := &deployment{environment: newClusterEnvironment(t, nodes), replicas: map[string]*process{}}
 				check.OK(t, os.WriteFile(filepath.Join(d.dir, "events"), nil, 0o600))
+				check.OK(t, os.WriteFile(filepath.Join(d.dir, "calls"), nil, 0o600))
 				for _, replica := range []string{"a", "b", "c"} {
 					d.replicas[replica] = d.start(replica, args...)
 				}
@@ -67,6 +68,7 @@ func TestReplicas(t *testing.T) {
 				}
 				d.checkLongRun()
 				d.checkLossSignal()
+				d.checkFailedRunIsRetried()
 				if nodes > 1 {
 					d.checkTickRunsOnce(d.killReplicaAndLeader)
 					d.checkTickRunsOnce(nil)
@@ -74,6 +76,7 @@ func TestReplicas(t *testing.T) {
 				d.checkKilledReplica()
 				d.checkOutage()
 				d.checkNoOverlap()
+				d.checkPeriodsSucceedOnce()
 			})
 		})
 	}
@@ -166,8 +169,8 @@ func (d *deployment) finish(run event) string {
 	return d.outcome(run)
 }
 
-// breakHold ends a hold. A hold that has already expired is not an error.
-func (d *deployment) breakHold(name string, token uint64) {
+// breakHold ends a hold, and reports whether it still existed.
+func (d *deployment) breakHold(name string, token uint64) bool {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), waitTimeout)
 	defer cancel()
@@ -175,11 +178,12 @@ func (d *deployment) breakHold(name string, token uint64) {
 	if !errors.Is(err, client.ErrNotHeld) {
 		check.OK(d.t, err)
 	}
+	return err == nil
 }
 
 // checkTickRunsOnce treats all calls of the hourly job as one tick, which replicas with different
-// clocks reach at different times. Ending the minimum hold starts the next tick. If fault is not
-// nil, it is called after the start of the run.
+// clocks reach at different times. Forgetting the job's period starts the next tick. If fault is
+// not nil, it is called after the start of the run.
 func (d *deployment) checkTickRunsOnce(fault func(run event)) {
 	isRun := func(e event) bool { return e.job == "hourly" && e.token > d.lastTick }
 	run := d.await("an hourly run", isRun)
@@ -194,7 +198,12 @@ func (d *deployment) checkTickRunsOnce(fault func(run event)) {
 		}
 		return len(skipped) == len(d.replicas)
 	})
-	d.breakHold("jobs/hourly", run.token)
+	// A run that still has its lock, such as that of a killed replica, has not recorded its period.
+	if !d.breakHold("jobs/hourly", run.token) {
+		ctx, cancel := context.WithTimeout(d.t.Context(), waitTimeout)
+		defer cancel()
+		check.OK(d.t, d.client.ForgetJob(ctx, "jobs/hourly"))
+	}
 	d.lastTick = run.token
 }
 

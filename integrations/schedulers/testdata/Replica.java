@@ -5,7 +5,9 @@ import io.github.lockd.HoldTask;
 import io.github.lockd.LockdClient;
 import io.github.lockd.MissedException;
 import io.github.lockd.RunOnce;
+import io.github.lockd.Schedule;
 import io.github.lockd.UnavailableException;
+import java.io.File;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.file.Files;
@@ -13,6 +15,7 @@ import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
 import java.time.Duration;
 import java.util.UUID;
+import org.quartz.CronScheduleBuilder;
 import org.quartz.DisallowConcurrentExecution;
 import org.quartz.Job;
 import org.quartz.JobBuilder;
@@ -26,19 +29,25 @@ import org.quartz.impl.StdSchedulerFactory;
 import org.quartz.listeners.JobListenerSupport;
 
 public class Replica {
+    private static final long PERIOD_MILLIS = 2000;
+    private static final LockdClient PATIENT = LockdClient.builder().ttl(Duration.ofMinutes(5)).build();
+
     public static void main(String[] args) throws SchedulerException {
         System.setProperty("org.quartz.scheduler.skipUpdateCheck", "true");
         Scheduler scheduler = StdSchedulerFactory.getDefaultScheduler();
         scheduler.getListenerManager().addJobListener(new Reporter());
-        schedule(scheduler, "hourly", Duration.ofHours(1), Duration.ofMinutes(5),
+        schedule(scheduler, "hourly", Duration.ofHours(1), PATIENT,
                 hold -> report("hourly start " + UUID.randomUUID() + " " + hold.token()));
-        schedule(scheduler, "work", Duration.ofSeconds(1), Duration.ofSeconds(2), Replica::work);
+        LockdClient client = LockdClient.builder().ttl(Duration.ofSeconds(2)).build();
+        schedule(scheduler, "work", Duration.ofSeconds(1), client, Replica::work);
+        scheduler.scheduleJob(JobBuilder.newJob(PeriodicJob.class).withIdentity("periodic").build(),
+                TriggerBuilder.newTrigger().withSchedule(CronScheduleBuilder.cronSchedule("*/2 * * * * ?")).build());
         scheduler.start();
     }
 
-    private static void schedule(Scheduler scheduler, String name, Duration minHold, Duration ttl,
+    private static void schedule(Scheduler scheduler, String name, Duration minHold, LockdClient client,
             HoldTask<RuntimeException> task) throws SchedulerException {
-        RunOnce once = LockdClient.builder().ttl(ttl).build().runOnce("jobs/" + name, minHold);
+        RunOnce once = client.runOnce("jobs/" + name, minHold);
         scheduler.getContext().put(name, new Task(once, task));
         var interval = SimpleScheduleBuilder.simpleSchedule().withIntervalInMilliseconds(500).repeatForever();
         scheduler.scheduleJob(JobBuilder.newJob(TaskJob.class).withIdentity(name).build(),
@@ -60,9 +69,13 @@ public class Replica {
     }
 
     private static void report(String event) {
-        String line = System.getenv("LOCKD_IDENTITY") + " " + event + "\n";
+        appendLine("events", event);
+    }
+
+    private static void appendLine(String file, String text) {
+        String line = System.getenv("LOCKD_IDENTITY") + " " + text + "\n";
         try {
-            Files.writeString(Path.of("events"), line, StandardOpenOption.APPEND);
+            Files.writeString(Path.of(file), line, StandardOpenOption.APPEND);
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
@@ -85,6 +98,30 @@ public class Replica {
             } catch (SchedulerException e) {
                 throw new JobExecutionException(e);
             }
+        }
+    }
+
+    private static class FirstRunException extends Exception {
+        private static final long serialVersionUID = 1;
+    }
+
+    @DisallowConcurrentExecution
+    public static class PeriodicJob implements Job {
+        @Override
+        public void execute(JobExecutionContext context) {
+            long start = context.getScheduledFireTime().getTime();
+            String outcome;
+            try {
+                boolean ran = PATIENT.runOnce("jobs/periodic", Schedule.quartz(context)).run(hold -> {
+                    if (new File("period-" + start / PERIOD_MILLIS).mkdir()) {
+                        throw new FirstRunException();
+                    }
+                });
+                outcome = ran ? "succeeded" : "skipped";
+            } catch (FirstRunException e) {
+                outcome = "failed";
+            }
+            appendLine("calls", outcome + " " + start + " " + System.currentTimeMillis());
         }
     }
 

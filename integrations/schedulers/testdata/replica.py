@@ -5,26 +5,35 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import fcntl
 import os
 import sys
 import time
 import uuid
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import lockd
 
 # Celery's pool processes inherit the client through a fork.
 client = lockd.Client(ttl=2)
-once_hourly = lockd.run_once("jobs/hourly", at_least="1h", client=lockd.Client(ttl=300))
+patient = lockd.Client(ttl=300)
+once_hourly = lockd.run_once("jobs/hourly", at_least="1h", client=patient)
 once_work = lockd.run_once("jobs/work", at_least="1s", client=client)
 
 INTERVAL = 0.5
 POLL_INTERVAL = 0.05
+PERIOD = 2
+
+
+def append_line(path: str, *words: object) -> None:
+    with open(path, "a") as file:
+        file.write(" ".join(map(str, (os.environ["LOCKD_IDENTITY"], *words))) + "\n")
 
 
 def report(*words: object) -> None:
-    with open("events", "a") as events:
-        events.write(" ".join(map(str, (os.environ["LOCKD_IDENTITY"], *words))) + "\n")
+    append_line("events", *words)
 
 
 class Run:
@@ -69,16 +78,62 @@ async def async_work() -> str:
     return run.id
 
 
+class FirstRunError(Exception):
+    pass
+
+
+class Call:
+    """A call of the job "periodic"."""
+
+    def __init__(self) -> None:
+        self.outcome, self.start = "skipped", time.time()
+
+    def run(self) -> None:
+        try:
+            os.mkdir(f"period-{int(self.start // PERIOD)}")
+        except FileExistsError:
+            self.outcome = "succeeded"
+        else:
+            self.outcome = "failed"
+            raise FirstRunError
+
+    async def run_async(self) -> None:
+        self.run()
+
+
+@contextlib.contextmanager
+def reported_call() -> Iterator[Call]:
+    call = Call()
+    with contextlib.suppress(FirstRunError):
+        yield call
+    append_line("calls", call.outcome, int(call.start * 1000), int(time.time() * 1000))
+
+
+def periodic(every: Any) -> None:
+    with reported_call() as call:
+        lockd.run_once("jobs/periodic", every=every, client=patient)(call.run)()
+
+
+async def async_periodic(every: Any) -> None:
+    with reported_call() as call:
+        await lockd.run_once("jobs/periodic", every=every, client=patient)(call.run_async)()
+
+
 def report_outcome(job: str, result: object) -> None:
+    if job == "periodic":
+        return
     if result is None or isinstance(result, lockd.Missed):
         report(job, "skip")
     elif isinstance(result, lockd.Unavailable):
         report(job, "error")
 
 
-def start_apscheduler(scheduler: Any, hourly_job: Any, work_job: Any) -> None:
+def start_apscheduler(scheduler: Any, hourly_job: Any, work_job: Any, periodic_job: Callable[[Any], object]) -> None:
     from apscheduler.events import EVENT_JOB_ERROR, EVENT_JOB_EXECUTED
+    from apscheduler.triggers.cron import CronTrigger
 
+    trigger = CronTrigger(second=f"*/{PERIOD}", timezone="Europe/Berlin")
+    scheduler.add_job(periodic_job, trigger, args=[trigger], id="periodic")
     for name, job in {"hourly": once_hourly(hourly_job), "work": once_work(work_job)}.items():
         scheduler.add_job(job, "interval", seconds=INTERVAL, id=name, max_instances=2, misfire_grace_time=None)
     scheduler.add_listener(
@@ -91,13 +146,13 @@ def start_apscheduler(scheduler: Any, hourly_job: Any, work_job: Any) -> None:
 def run_threads() -> None:
     from apscheduler.schedulers.blocking import BlockingScheduler
 
-    start_apscheduler(BlockingScheduler(timezone="UTC"), hourly, work)
+    start_apscheduler(BlockingScheduler(timezone="UTC"), hourly, work, periodic)
 
 
 async def run_asyncio() -> None:
     from apscheduler.schedulers.asyncio import AsyncIOScheduler
 
-    start_apscheduler(AsyncIOScheduler(timezone="UTC"), async_hourly, async_work)
+    start_apscheduler(AsyncIOScheduler(timezone="UTC"), async_hourly, async_work, async_periodic)
     await asyncio.Event().wait()
 
 
@@ -108,13 +163,25 @@ def run_celery() -> None:
         assert task.request.id and argument == "argument"
         return work()
 
+    def single_periodic() -> None:
+        # Standbys wait through an outage, so several of them could occupy the whole pool.
+        with open(os.environ["LOCKD_IDENTITY"] + ".lock", "w") as file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return
+            periodic(PERIOD)
+
     app = Celery(broker="memory://")
+    app.task(name="periodic")(single_periodic)
     app.task(name="hourly")(once_hourly(hourly))
     app.task(name="work", bind=True)(once_work(bound_work))
     app.conf.update(
         beat_schedule={
             "hourly": {"task": "hourly", "schedule": INTERVAL},
             "work": {"task": "work", "schedule": INTERVAL, "args": ["argument"]},
+            # A crontab has no seconds, and an interval is not aligned with the periods.
+            "periodic": {"task": "periodic", "schedule": PERIOD / 2},
         },
         broker_transport_options={"polling_interval": POLL_INTERVAL},
         worker_prefetch_multiplier=0,  # with a limit, this transport pauses for seconds
@@ -124,7 +191,7 @@ def run_celery() -> None:
     signals.worker_ready.connect(lambda **_: beat.EmbeddedService(app, thread=True).start(), weak=False)
     client.holders("jobs/work")  # connect before the fork
     app.worker_main(
-        ["worker", "--pool=prefork", "--concurrency=2", "--without-gossip", "--without-mingle", "--without-heartbeat"]
+        ["worker", "--pool=prefork", "--concurrency=3", "--without-gossip", "--without-mingle", "--without-heartbeat"]
     )
 
 

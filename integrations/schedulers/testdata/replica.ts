@@ -1,13 +1,21 @@
 // A replica that uses node-cron. doc.go specifies its behavior.
 
 import { randomUUID } from "node:crypto";
-import { appendFileSync, existsSync } from "node:fs";
+import { appendFileSync, existsSync, mkdirSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { Client, currentLock, LockdError, MissedError, runOnce } from "lockd";
-import cron from "node-cron";
+import cron, { type TaskContext } from "node-cron";
+
+const PERIOD = 2000;
+
+class FirstRunError extends Error {}
+
+function appendLine(file: string, ...words: unknown[]): void {
+  appendFileSync(file, `${[process.env.LOCKD_IDENTITY, ...words].join(" ")}\n`);
+}
 
 function report(...words: unknown[]): void {
-  appendFileSync("events", `${[process.env.LOCKD_IDENTITY, ...words].join(" ")}\n`);
+  appendLine("events", ...words);
 }
 
 function hourly(): string {
@@ -29,8 +37,25 @@ async function work(): Promise<string> {
   return run;
 }
 
-function schedule(name: string, atLeast: string, ttl: string, job: () => unknown): void {
-  const client = new Client({ ttl });
+function periodic(_: TaskContext, start: number): string {
+  const created = mkdirSync(`period-${Math.floor(start / PERIOD)}`, { recursive: true });
+  if (created !== undefined) throw new FirstRunError();
+  return "succeeded";
+}
+
+function schedulePeriodic(client: Client): void {
+  const job = runOnce("jobs/periodic", { client }, periodic); // it takes the schedule from the task
+  cron.schedule("*/2 * * * * *", async (context) => {
+    const start = Date.now();
+    const outcome = await job(context, start).catch((error) => {
+      if (error instanceof FirstRunError) return "failed";
+      throw error;
+    });
+    appendLine("calls", outcome ?? "skipped", start, Date.now());
+  });
+}
+
+function schedule(name: string, atLeast: string, client: Client, job: () => unknown): void {
   const task = cron.schedule("* * * * * *", runOnce(`jobs/${name}`, { atLeast, client }, job));
   task.on("execution:finished", ({ execution }) => {
     if (execution?.result === undefined) report(name, "skip");
@@ -41,5 +66,7 @@ function schedule(name: string, atLeast: string, ttl: string, job: () => unknown
   });
 }
 
-schedule("hourly", "1h", "5m", hourly);
-schedule("work", "1s", "2s", work);
+const patient = new Client({ ttl: "5m" });
+schedule("hourly", "1h", patient, hourly);
+schedule("work", "1s", new Client({ ttl: "2s" }), work);
+schedulePeriodic(patient);
