@@ -108,6 +108,29 @@ func TestHold(t *testing.T) {
 	})
 }
 
+func TestHoldAndLoseControlScheduledJob(t *testing.T) {
+	onBothClocks(t, func(t *testing.T) {
+		c, node := lockdtest.Start(t)
+		yearly := "0 0 1 " + time.Now().AddDate(0, 6, 0).Format("Jan") + " * UTC"
+		tryRun := func() error {
+			return c.WithLock(t.Context(), "a", func(context.Context, *client.Lock) error { return nil },
+				client.Every(yearly), client.MaxWait(0))
+		}
+		plain := node.Hold("a")
+		wantError(t, tryRun(), client.ErrMissed)
+		wantError(t, plain.Unlock(t.Context()), nil)
+
+		replica := node.Hold("a", client.Every(yearly))
+		wantError(t, replica.SetResult(client.Result{Outcome: client.OutcomeSucceeded}), nil)
+		wantError(t, replica.Unlock(t.Context()), nil)
+		for range 2 {
+			wantError(t, tryRun(), client.ErrSkipped)
+			node.Lose("a")
+			wantError(t, tryRun(), nil)
+		}
+	})
+}
+
 // holders lists the ways to hold the lock "a". Each returns the context of the hold.
 var holders = map[string]func(context.Context, *client.Client) (context.Context, error){
 	"lock": func(ctx context.Context, c *client.Client) (context.Context, error) {

@@ -26,6 +26,7 @@ from lockd.testing import Node
 
 TIMEOUT = 60
 HOUR = 3600
+YEARLY = f"0 0 1 {(time.gmtime().tm_mon + 5) % 12 + 1} * UTC"
 
 # The argument selects whether the fork server starts before or during the first test.
 FORK_SERVER_PROGRAM = """
@@ -172,6 +173,15 @@ class NodeTest(IsolatedTest):
         self.client.lock("job", wait=0)
         self.assertRaises(lockd.NotAcquired, self.node.hold, "job")
 
+    def test_hold_simulates_a_replica(self) -> None:
+        job = lockd.run_once("job", every=YEARLY, wait=0)(lambda: "ran")
+        with self.node.hold("job"):
+            self.assertRaises(lockd.Missed, job)
+        self.node.hold("job", every=YEARLY).release(outcome="succeeded")
+        self.assertIsNone(job())
+        self.node.lose("job", timeout=0)
+        self.assertEqual(job(), "ran")
+
     def test_lose_ends_only_the_named_holds_of_the_code_under_test(self) -> None:
         kept = [self.node.hold("job", shared=True), self.client.lock("other")]
         locks = [client.lock("job", shared=True) for client in (self.client, self.node.client)]
@@ -209,7 +219,7 @@ class NodeTest(IsolatedTest):
     def test_lose_lets_a_finished_job_run_again(self) -> None:
         decorators = {
             "at_least": lockd.run_once("at_least", at_least=HOUR),
-            "every": lockd.run_once("every", every=f"0 0 1 {(time.gmtime().tm_mon + 5) % 12 + 1} * UTC"),
+            "every": lockd.run_once("every", every=YEARLY),
         }
         for name, decorate in decorators.items():
             job = decorate(lambda: "ran")

@@ -9,8 +9,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { Client, currentLock, LockLostError, runOnce } from "lockd";
+import { Client, currentLock, LockLostError, MissedError, runOnce } from "lockd";
 import { ContextSelector } from "../src/testing-hook.js";
+import { YEARLY } from "./schedules.js";
 
 // As in an application, these exist before lockd/testing is imported.
 const early = new Client();
@@ -115,6 +116,22 @@ test("hold acquires a lock as another client", async (t) => {
   await assert.rejects(node.hold("hourly"), { code: "not-acquired" });
   await other.release();
   assert.equal(await hourly(), "ran");
+});
+
+test("hold simulates a replica of a job with a schedule", async (t) => {
+  const node = await startNode(t);
+  const job = runOnce("a", { every: YEARLY, wait: 0 }, () => "ran");
+  const plain = await node.hold("a");
+  await assert.rejects(job(), MissedError);
+  await plain.release();
+  const replica = await node.hold("a", { every: YEARLY });
+  replica.setResult({ outcome: "succeeded" });
+  await replica.release();
+  for (let i = 0; i < 2; i++) {
+    assert.equal(await job(), undefined);
+    await node.lose("a");
+    assert.equal(await job(), "ran");
+  }
 });
 
 describe("lose", () => {

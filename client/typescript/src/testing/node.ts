@@ -173,7 +173,7 @@ class RunningNode implements TestNode {
   /** Reports whether the name is that of a finished job, and then removes its periods from the node. */
   async #forgetFinishedJob(name: string): Promise<boolean> {
     const { proxied, direct } = this.#routes;
-    const finished = [...proxied.contexts].filter((context) => context.forgetFinalRuns(name));
+    const finished = [...proxied.contexts, ...direct.contexts].filter((context) => context.forgetFinalRuns(name));
     if (finished.length === 0) return false;
     for (const context of direct.contexts) await context.request(Type.ForgetJob, [name]);
     return true;

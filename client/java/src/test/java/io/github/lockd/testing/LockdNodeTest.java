@@ -13,12 +13,15 @@ import io.github.lockd.Lease;
 import io.github.lockd.LockLostException;
 import io.github.lockd.LockLostException.Reason;
 import io.github.lockd.LockdClient;
+import io.github.lockd.MissedException;
 import io.github.lockd.NamedLock;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.RunOnce;
 import io.github.lockd.TestThreads;
 import io.github.lockd.UnavailableException;
+import io.github.lockd.WorkResult;
 import java.time.Duration;
+import java.time.YearMonth;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
@@ -37,6 +40,23 @@ class LockdNodeTest {
         hold.release();
         assertTrue(client.getLock("a").tryAcquire().isPresent());
         assertThrows(NotAcquiredException.class, () -> node.hold("a"));
+    }
+
+    @Test
+    void holdSimulatesAReplica(LockdNode node, LockdClient client) {
+        String yearly = "0 0 1 " + YearMonth.now().plusMonths(6).getMonthValue() + " * UTC";
+        RunOnce job = client.runOnce("a", yearly).maxWait(Duration.ZERO);
+        Hold plain = node.hold("a");
+        assertThrows(MissedException.class, () -> job.run(hold -> {}));
+        plain.release();
+        Hold replica = node.hold("a", lock -> lock.every(yearly));
+        replica.setResult(WorkResult.of(WorkResult.Outcome.SUCCEEDED));
+        replica.release();
+        for (int i = 0; i < 2; i++) {
+            assertFalse(job.run(hold -> {}));
+            node.lose("a");
+            assertTrue(job.run(hold -> {}));
+        }
     }
 
     @Test
