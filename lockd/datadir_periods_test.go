@@ -49,7 +49,8 @@ func checkOldSuccesses(t *testing.T, table *locktable.Table, state storedState) 
 	period := locktable.Period{Start: start, End: start + uint64(storedInterval.Milliseconds())}
 	for _, prefix := range state.Scenarios {
 		for name, want := range map[string]locktable.Code{
-			"job/repeated": locktable.Skipped, "retry/succeeded": locktable.Skipped, "job/not-started": locktable.Granted,
+			"job/repeated": locktable.Skipped, "retry/succeeded": locktable.Skipped,
+			"job/not-started": locktable.Granted,
 		} {
 			if got := tryRun(t, table, prefix+name, period); got != want {
 				t.Errorf("a run of %s is %v, want %v", prefix+name, got, want)
@@ -65,7 +66,8 @@ func tryRun(t *testing.T, table *locktable.Table, name string, period locktable.
 	o := &locktable.Options{Every: storedSchedule, Attempts: 1, Period: period, UnixMilli: period.Start}
 	return applyAs(t, table, stored.Holders[0], func(r locktable.Request) locktable.Command {
 		return &locktable.Acquire{
-			Header: locktable.Header{Options: o}, Request: r, Names: []string{name}, Mode: locktable.Exclusive, Owner: r.Seq,
+			Header: locktable.Header{Options: o}, Request: r,
+			Names: []string{name}, Mode: locktable.Exclusive, Owner: r.Seq,
 		}
 	}).Code
 }

@@ -21,7 +21,7 @@ const (
 	maxLead = 10 * time.Minute
 	// maxMargin limits the time before the end of a period at which a standby gives up. A scheduler
 	// would drop the next call if the standby were still waiting.
-	maxMargin = time.Minute
+	maxMargin = 2 * time.Second
 )
 
 // A claim marks a hold or waiter as a run of a job. It is immutable.
@@ -36,7 +36,7 @@ func (c *claim) hasPeriod() bool { return c != nil && c.period.End != 0 }
 
 // earlyStart returns the milliseconds by which a run without a schedule may precede its period. A node
 // may have dated that run, and the host's clock may be ahead of the node's.
-func earlyStart(p Period) uint64 { return milliseconds(min(p.Length()/10, maxMargin)) }
+func earlyStart(p Period) uint64 { return milliseconds(min(p.Length()/10, time.Minute)) }
 
 // covers reports whether a run without a schedule that began at start counts for the period of c.
 func (c *claim) covers(start uint64) bool {

@@ -144,7 +144,8 @@ func (t *Table) isRun(l *lock, h *hold) bool {
 	case r == nil || !r.isJob:
 		return false
 	case r.job != nil && r.job.countsOnlyClaims() && !t.predatesClaims(h):
-		return h.details().claim != nil
+		c := h.details().claim
+		return c.hasPeriod() || (c != nil && r.job.schedule == "")
 	case r.isDeclared():
 		return h.mode == Exclusive || !r.job.isExclusive
 	}
@@ -158,8 +159,11 @@ func (t *Table) updateJob(r *run, mode Mode, interval time.Duration, now uint64)
 		j = r.jobState()
 	}
 	r.isJob, r.job = true, j
+	if j.schedule != "" {
+		interval = 0 // Some hosts may not have the schedule yet.
+	}
 	if j.interval == 0 && interval != 0 {
-		j.countFrom, j.schedule = now, ""
+		j.countFrom = now
 	}
 	j.interval = cmp.Or(interval, j.interval)
 	if interval != 0 {

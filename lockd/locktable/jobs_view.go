@@ -36,7 +36,7 @@ type JobDetails struct {
 type JobSchedule struct {
 	Text      string   // see Options.Every
 	Since     uint64   // start of the first period that was requested
-	Successes []Period // the recent periods that have succeeded, oldest first
+	Successes []Period // the recent periods that have succeeded
 	Running   Period   // period of the run in progress, or zero
 	Missed    uint64   // end of the last period without a success that a success has followed, or 0
 }

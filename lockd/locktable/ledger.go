@@ -30,8 +30,8 @@ const (
 // schedule lasts as long as the job. Any other expires one period after its last run.
 type ledger struct {
 	name    string
-	periods []periodRecord // ordered by their start
-	// floor is the start of the last period that was dropped. It and all earlier periods are over.
+	periods []periodRecord // ordered by their end, as of their first run
+	// floor is the end of the last period that was dropped. The periods that end by then are over.
 	floor     uint64
 	key       uint64        // orders the deadlines of ledgers
 	expiresAt time.Duration // cluster time, or 0
@@ -54,10 +54,12 @@ type ledgers struct {
 	expiring int // number of ledgers with a deadline
 }
 
-// belongsTo reports whether the runs in p count for c. A period that starts with its request
-// overlaps those of the other hosts, and a changed schedule has other boundaries.
+// belongsTo reports whether the runs in p count for c. The success of one schedule must not skip the
+// run of another. A period that starts with its request only overlaps those of the other hosts.
 func (p *periodRecord) belongsTo(c *claim) bool {
 	switch {
+	case c.isScheduled && p.isScheduled:
+		return c.period == p.Period
 	case c.isScheduled:
 		return c.period.Start <= p.Start && p.Start < c.period.End
 	case p.isScheduled && p.outcome == locktypes.Succeeded && c.period.Start+earlyStart(p.Period) < p.End:
@@ -82,13 +84,15 @@ func (g *ledger) find(c *claim) (found *periodRecord) {
 }
 
 // isLatest reports whether no run of a period after that of c has ended.
-func (g *ledger) isLatest(c *claim) bool { return g.periods[len(g.periods)-1].Start < c.period.End }
+func (g *ledger) isLatest(c *claim) bool {
+	return !slices.ContainsFunc(g.periods, func(p periodRecord) bool { return p.Start >= c.period.End })
+}
 
 // verdict returns the reply to a run that can never start, or 0. g may be nil.
 func (g *ledger) verdict(c *claim) Code {
 	switch p := g.find(c); {
 	case p == nil:
-		if g != nil && c.isScheduled && c.period.Start <= g.floor {
+		if g != nil && c.isScheduled && c.period.End <= g.floor {
 			return PeriodOver
 		}
 	case p.outcome == locktypes.Succeeded:
@@ -160,8 +164,10 @@ func (t *Table) recordAttempt(name string, c *claim, outcome locktypes.Outcome) 
 	g := t.ledgerFor(name, c)
 	p := g.find(c)
 	if p == nil {
-		i, _ := slices.BinarySearchFunc(g.periods, c.period.Start,
-			func(p periodRecord, start uint64) int { return cmp.Compare(p.Start, start) })
+		i := len(g.periods)
+		for i > 0 && g.periods[i-1].End > c.period.End {
+			i--
+		}
 		g.periods = slices.Insert(g.periods, i, periodRecord{Period: c.period, isScheduled: c.isScheduled})
 		p = &g.periods[i]
 	}
@@ -169,13 +175,16 @@ func (t *Table) recordAttempt(name string, c *claim, outcome locktypes.Outcome) 
 	case p.outcome == locktypes.Succeeded: // A late report has completed the period during this run.
 	case outcome == locktypes.Succeeded:
 		t.recordMissed(g, c)
-		p.outcome, p.retryAt, p.End = outcome, 0, max(p.End, c.period.End)
+		p.outcome, p.retryAt = outcome, 0
+		if !p.isScheduled {
+			p.End = max(p.End, c.period.End)
+		}
 	default:
 		delay := min(firstRetryDelay<<min(p.attempts, 16), maxRetryDelay, c.period.Length()/10)
 		p.outcome, p.retryAt, p.attempts = outcome, t.clock+delay, min(p.attempts+1, math.MaxInt32)
 	}
 	if len(g.periods) > ledgerPeriods {
-		g.floor = max(g.floor, g.periods[0].Start)
+		g.floor = max(g.floor, g.periods[0].End)
 		g.periods = slices.Delete(g.periods, 0, 1)
 	}
 	t.extendLedger(g, c.period.Length())
@@ -189,6 +198,9 @@ func (t *Table) recordMissed(g *ledger, c *claim) {
 		return
 	}
 	isPrevious := func(p periodRecord) bool {
+		if !p.isScheduled { // Its end is unrelated to the schedule.
+			p.End = p.Start + c.period.End - c.period.Start + earlyStart(c.period)
+		}
 		return p.outcome == locktypes.Succeeded && p.Start < c.period.Start && c.period.Start <= p.End
 	}
 	if r.job.missed == c.period.End {
@@ -230,7 +242,7 @@ func (t *Table) importEarlySuccess(g *ledger, c *claim) {
 	}
 }
 
-// successes returns the periods of g that have succeeded, oldest first. g may be nil.
+// successes returns the periods of g that have succeeded. g may be nil.
 func (g *ledger) successes() (periods []Period) {
 	if g == nil {
 		return nil

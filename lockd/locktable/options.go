@@ -93,7 +93,7 @@ func (c *Acquire) validateJobOptions() error {
 		return errors.New(`options: "every" requires one exclusive lock`)
 	case o.Every != "" && (c.MinHold != 0 || c.Reentrant || o.RetryFailed || o.ExpectEvery != 0):
 		return errors.New(`options: "every" excludes min_hold, reentrant, "retry failed" and "expect every"`)
-	case o.Every != "" && (o.Period.Start == 0 || o.Period.End <= o.Period.Start || o.Period.End > locktypes.MaxUnixMilli):
+	case o.Every != "" && !o.Period.IsValid():
 		return errors.New(`options: the schedule has no period at the time "started at"`)
 	case o.Completed != 0 && (o.StartedAt == 0 || o.NotStarted || c.Wait != 0 || c.LeaseTTL != 0):
 		return errors.New(`options: "completed" requires "started at", and excludes "not started", wait and lease`)

@@ -108,10 +108,38 @@ func TestPeriodSucceedsOnce(t *testing.T) {
 	fx.send(fx.daily(1), locktable.Granted)
 }
 
+func TestSchedulesOfOneLockHaveTheirOwnPeriods(t *testing.T) {
+	fx := newJobFixture(t)
+	for hour := range 12 {
+		hourly := fx.daily(0)
+		hourly.Options.Every = "@hourly"
+		hourly.Options.Period = locktable.Period{Start: fx.now(), End: fx.now() + uint64(time.Hour.Milliseconds())}
+		fx.send(hourly, locktable.Granted).end(locktypes.Succeeded)
+		if hour == 0 {
+			fx.send(fx.daily(0), locktable.Granted).end(locktypes.Succeeded)
+		}
+		fx.send(fx.daily(0), locktable.Skipped)
+		fx.pass(time.Hour)
+	}
+}
+
+func TestOnlyAReportedRunCompletesAScheduledJob(t *testing.T) {
+	fx := newJobFixture(t)
+	fx.send(fx.daily(0), locktable.Granted).end(locktypes.NoOutcome)
+	other := otherWork()
+	other.Options = &locktable.Options{ExpectEvery: day, UnixMilli: fx.now()}
+	fx.send(other, locktable.Granted).end(locktypes.Succeeded)
+	if got := fx.job("job"); got.Outcome != locktypes.Interrupted || got.Schedule.Text == "" {
+		t.Errorf("got %+v, want an interrupted job with its schedule", got)
+	}
+	fx.pass(time.Minute)
+	fx.send(fx.daily(0), locktable.Granted)
+}
+
 func TestRetryDelayGrows(t *testing.T) {
 	fx := newJobFixture(t)
 	run := fx.send(fx.daily(0), locktable.Granted)
-	for i, seconds := range []time.Duration{10, 20, 40, 80, 160, 320, 600, 600} {
+	for i, seconds := range []int{10, 20, 40, 80, 160, 320, 600, 600} {
 		var standby *jobRun
 		if i%2 == 0 {
 			standby = fx.send(fx.daily(0), locktable.Queued)
@@ -120,7 +148,7 @@ func TestRetryDelayGrows(t *testing.T) {
 			run.end(locktypes.Failed)
 			standby = fx.send(fx.daily(0), locktable.Queued)
 		}
-		fx.pass(seconds*time.Second - 1)
+		fx.pass(time.Duration(seconds)*time.Second - 1)
 		standby.expect(locktable.Queued)
 		fx.pass(1)
 		run = standby.expect(locktable.Granted)
@@ -173,9 +201,11 @@ func TestOtherWorkIsNoRun(t *testing.T) {
 func TestStandbyEndsWithTheCause(t *testing.T) {
 	fx := newJobFixture(t)
 	run, standby := fx.send(fx.daily(0), locktable.Granted), fx.send(fx.daily(0), locktable.Queued)
-	fx.pass(day - time.Minute)
+	fx.pass(day - 3*time.Second)
+	standby.expect(locktable.Queued)
+	fx.pass(time.Second)
 	standby.expect(locktable.RunUnfinished)
-	fx.pass(time.Minute)
+	fx.pass(2 * time.Second)
 	fx.send(fx.daily(0), locktable.PeriodOver)
 	standby = fx.send(fx.daily(1), locktable.Queued)
 	fx.pass(2 * time.Hour)

@@ -52,7 +52,8 @@ type runs struct {
 
 // jobIndex returns the position of the first job in sortedJobs whose name is not less than name.
 func (s *runs) jobIndex(name string) int {
-	i, _ := slices.BinarySearchFunc(s.sortedJobs, name, func(r *run, name string) int { return cmp.Compare(r.name, name) })
+	i, _ := slices.BinarySearchFunc(s.sortedJobs, name,
+		func(r *run, name string) int { return cmp.Compare(r.name, name) })
 	return i
 }
 
@@ -124,8 +125,12 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 	isTakeover := reason == HandedOver && e.Result.Outcome == locktypes.NoOutcome
 	isKept := details != nil && details == h.details().workEnd
 	endsWork := t.recordsJobDetails() && !isKept && !isTakeover
+	c, result := h.details().claim, e.Result.After(reason)
+	if c != nil && c.isScheduled && result.Outcome == locktypes.NoOutcome {
+		result = Result{Outcome: locktypes.Interrupted, Message: "the run reported no outcome"}
+	}
+	outcome := result.Outcome
 	// A standby without an outcome may have missed its grant, so it must not hide a failure.
-	c, outcome := h.details().claim, e.Result.After(reason).Outcome
 	isUnreported := outcome == locktypes.NoOutcome && (h.details().retryFailed || (c.hasPeriod() && c.attempts != 1))
 	// An operator who breaks a run without a schedule permits another one at once.
 	if endsWork && c.hasPeriod() && (c.isScheduled || reason != Broken || outcome == locktypes.Succeeded) {
@@ -135,7 +140,7 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 		r := t.runs.byName[l.name]
 		endsRun := endsWork && !isUnreported && t.isRun(l, h)
 		if endsRun {
-			r.setLastRun(h, e.Result.After(reason), endTime, e.UnixMilli)
+			r.setLastRun(h, result, endTime, e.UnixMilli)
 		}
 		if !t.replacesPrevious(l, h) {
 			if endsRun {

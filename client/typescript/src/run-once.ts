@@ -46,7 +46,7 @@ export interface RunOnceOptions extends Pick<LockOptions, "attempts" | "atMost" 
   every?: string | number | undefined;
   /**
    * The time zone of the node-cron task, which node-cron does not reveal. It is required unless the
-   * task runs in every hour of every day, and excludes `every`.
+   * task runs at equal intervals of up to an hour, and excludes `every`.
    */
   timezone?: string | undefined;
   /**
@@ -118,7 +118,7 @@ export function runOnce<This, Args extends unknown[], Result>(
   options: RunOnceOptions,
   job: (this: This, ...args: Args) => Result,
 ): (this: This, ...args: Args) => Promise<Awaited<Result> | undefined>;
-/** Wraps a job for node-cron, whose task must run in every hour of every day. See `timezone`. */
+/** Wraps a job for node-cron, whose task must run at equal intervals of up to an hour. */
 export function runOnce<This, Args extends unknown[], Result>(
   name: string | ((this: This, ...args: Args) => string),
   job: (this: This, ...args: Args) => Result,

@@ -2,7 +2,6 @@ package server
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -75,14 +74,16 @@ func currentPeriod(text string, now time.Time) (s *schedule.Schedule, p locktype
 // firstPendingPeriod returns the period after the job's last success, or else its first period. It
 // ignores the successes that a fast clock has dated after the current period.
 func firstPendingPeriod(s *schedule.Schedule, job *locktable.JobSchedule, current locktypes.Period) locktypes.Period {
-	start := job.Since
-	for _, p := range slices.Backward(job.Successes) {
+	var last uint64
+	for _, p := range job.Successes {
 		if p.Start < current.End {
-			start = max(start, periodAt(s, p.Start).End)
-			break
+			last = max(last, p.Start)
 		}
 	}
-	return periodAt(s, start)
+	if last < job.Since {
+		return periodAt(s, job.Since)
+	}
+	return periodAt(s, periodAt(s, last).End)
 }
 
 func periodAt(s *schedule.Schedule, unixMilli uint64) locktypes.Period {

@@ -182,7 +182,8 @@ func (job *yearJob) doOtherWork() {
 		s := job.open()
 		if r := job.apply(job.newAcquire(s, 0)); r.Code == locktable.Granted {
 			job.seen["other work"]++
-			job.after(time.Minute, func() { job.whenUp(func() { job.release(s, job.name, r.Token, locktypes.Succeeded) }) })
+			release := func() { job.release(s, job.name, r.Token, locktypes.Succeeded) }
+			job.after(time.Minute, func() { job.whenUp(release) })
 		}
 	})
 }

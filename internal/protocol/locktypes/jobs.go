@@ -20,6 +20,9 @@ const (
 // A Period is the time in which a job should succeed once, in Unix milliseconds. It excludes End.
 type Period struct{ Start, End uint64 }
 
+// IsValid reports whether p is not empty, and lies between the years 1970 and 2200.
+func (p Period) IsValid() bool { return 0 < p.Start && p.Start < p.End && p.End <= MaxUnixMilli }
+
 // Length returns the duration of p.
 func (p Period) Length() time.Duration { return time.Duration(p.End-p.Start) * time.Millisecond }
 

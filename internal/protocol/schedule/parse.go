@@ -3,6 +3,8 @@ package schedule
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
 	_ "time/tzdata" // for hosts and images without a zone database
@@ -26,11 +28,18 @@ var parser = cron.MustNewParser(cron.SecondOptional | cron.Minute | cron.Hour | 
 	cron.Descriptor | cron.Extended | cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays).
 	WithMaxSearchYears(9)
 
+// Spellings that the parser lacks.
+var (
+	longName    = regexp.MustCompile(`(?i)\b(mon|tue|wed|thu|fri|sat|sun)[a-z]{0,3}day\b`)
+	lastWeekday = regexp.MustCompile(`(?i)\b([0-7]|mon|tue|wed|thu|fri|sat|sun)L$`)
+)
+
 // recent caches parsed schedules, because loading a time zone reads a file.
 var recent, _ = lru.New[string, *Schedule](4096) // the size is valid
 
 // Parse parses a duration of up to one hour, or a cron expression. The time zone follows the
-// expression, or precedes it as "CRON_TZ=ZONE". It is optional if the job runs in every hour.
+// expression, or precedes it as "CRON_TZ=ZONE". It is optional if the job runs at least hourly
+// and at equal intervals.
 func Parse(text string) (*Schedule, error) {
 	if len(text) > locktypes.MaxScheduleLen {
 		return nil, fmt.Errorf("invalid schedule: it is longer than %d bytes", locktypes.MaxScheduleLen)
@@ -62,7 +71,10 @@ func parse(fields []string) (*Schedule, error) {
 	} else if len(fields) < 5 || len(fields) > 6 {
 		return nil, fmt.Errorf(`it has %d fields instead of 5, as in "0 3 * * * Europe/Berlin"`, len(fields))
 	}
-	parsed, err := parser.Parse(expression)
+	parsed, err := parser.Parse(lastWeekday.ReplaceAllString(longName.ReplaceAllString(expression, "$1"), "$1#L"))
+	if e, ok := errors.AsType[*strconv.NumError](err); ok {
+		return nil, fmt.Errorf("%q is neither a number nor a name such as mon or jan", e.Num)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +85,7 @@ func parse(fields []string) (*Schedule, error) {
 	s := &Schedule{spec: spec, zone: zone}
 	spec.Location = time.UTC
 	switch {
-	case zone == nil && !s.hasEveryHourOfEveryDay():
+	case zone == nil && !s.isEvenlySpaced():
 		return nil, fmt.Errorf(`%w; add that of the scheduler, as in "%s Europe/Berlin" or "%[2]s UTC"`,
 			ErrNoZone, expression)
 	case zone != nil && s.hasEveryHour():
@@ -122,10 +134,13 @@ func parseInterval(text string) (*Schedule, error) {
 	interval, err := time.ParseDuration(text)
 	switch {
 	case err != nil:
-		return nil, errors.New(`expected a cron expression such as "0 3 * * * Europe/Berlin", or a duration such as "5m"`)
+		return nil, errors.New(`expected a cron expression such as "0 3 * * * UTC", or a duration such as "5m"`)
 	case interval > maxInterval:
 		return nil, errors.New(`a duration can be at most 1h; ` +
 			`give the times at which the job starts instead, as in "0 3 * * * Europe/Berlin"`)
+	case interval > 0 && interval%time.Minute == 0 && time.Hour%interval != 0:
+		return nil, fmt.Errorf(`it does not divide an hour, so its periods would differ from those of cron; `+
+			`write "*/%d * * * *" and the time zone instead`, interval/time.Minute)
 	case interval < time.Second || interval%time.Second != 0:
 		return nil, errors.New("a duration must be a positive number of whole seconds")
 	}

@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"cmp"
+	"math/bits"
 	"sync/atomic"
 	"time"
 
@@ -101,12 +102,19 @@ func (s *Schedule) firstTimeOf(reading time.Time) time.Time {
 
 func (s *Schedule) hasEveryHour() bool { return hasAll(s.spec.Hour, 0, 23) }
 
-func (s *Schedule) hasEveryHourOfEveryDay() bool {
-	return s.hasEveryHour() && hasAll(s.spec.Dom, 1, 31) && hasAll(s.spec.Month, 1, 12) && hasAll(s.spec.Dow, 0, 6)
+// isEvenlySpaced reports whether each period of s contains one scheduled time of any time zone. Some
+// zones differ from UTC by a part of an hour.
+func (s *Schedule) isEvenlySpaced() bool {
+	const sixty = 1<<60 - 1
+	minutes := s.spec.Minute & sixty
+	step := 60 / bits.OnesCount64(minutes)
+	isEven := (minutes<<step|minutes>>(60-step))&sixty == minutes
+	return isEven && (step == 1 || bits.OnesCount64(s.spec.Second&sixty) == 1) &&
+		s.hasEveryHour() && hasAll(s.spec.Dom, 1, 31) && hasAll(s.spec.Month, 1, 12) && hasAll(s.spec.Dow, 0, 6)
 }
 
 // hasAll reports whether a field of a cron expression includes all values from first to last.
-func hasAll(bits uint64, first, last uint) bool {
+func hasAll(field uint64, first, last uint) bool {
 	mask := uint64(1)<<(last+1) - uint64(1)<<first
-	return bits&mask == mask
+	return field&mask == mask
 }

@@ -29,6 +29,9 @@ func TestRunPeriod(t *testing.T) {
 		{"30 * * * * Europe/Berlin", "2027-10-31 01:30:00", "2027-10-31 01:30:00", "2027-10-31 02:30:00"},
 		{"0 9 * * Mon-FRI utc", "2027-01-10 12:00:00", "2027-01-08 09:00:00", "2027-01-11 09:00:00"},
 		{"CRON_TZ=UTC 0 9 * * sun", "2027-01-10 12:00:00", "2027-01-10 09:00:00", "2027-01-17 09:00:00"},
+		{"0 9 * * Wednesday UTC", "2027-01-10 12:00:00", "2027-01-06 09:00:00", "2027-01-13 09:00:00"},
+		{"0 9 * * 5L UTC", "2027-01-10 12:00:00", "2026-12-25 09:00:00", "2027-01-29 09:00:00"},
+		{"5-59/10 * * * *", "2027-01-10 12:30:00", "2027-01-10 12:25:00", "2027-01-10 12:35:00"},
 		{"0 9 * * 7 UTC", "2027-01-10 12:00:00", "2027-01-10 09:00:00", "2027-01-17 09:00:00"},
 		{"0 0 13 * 5 UTC", "2027-01-10 12:00:00", "2027-01-08 00:00:00", "2027-01-13 00:00:00"},
 		{"0 0 */2 * 5 UTC", "2027-01-10 12:00:00", "2027-01-01 00:00:00", "2027-01-15 00:00:00"},
@@ -56,7 +59,9 @@ func TestRunPeriod(t *testing.T) {
 // Every time must be in one period, also where the offset changes by half an hour or at midnight.
 func TestPeriodsDivideTheYear(t *testing.T) {
 	for _, zone := range []string{"America/New_York", "America/Santiago", "Australia/Lord_Howe", "Pacific/Chatham"} {
-		for expression, perYear := range map[string]int{"0 0 * * *": 365, "45 1,23 * * *": 730, "15 2 * * *": 365, "50 * * * *": 0} {
+		for expression, perYear := range map[string]int{
+			"0 0 * * *": 365, "45 1,23 * * *": 730, "15 2 * * *": 365, "50 * * * *": 0,
+		} {
 			s, start := mustParse(t, expression+" "+zone), time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 			previous, _ := s.PeriodAt(start)
 			count := 0
@@ -90,6 +95,10 @@ func TestParseNamesTheCause(t *testing.T) {
 		"":                             "0 fields",
 		"daily":                        "expected a cron expression",
 		"24h":                          "at most 1h",
+		"7m":                           `"*/7 * * * *"`,
+		"0,15 * * * *":                 "time zone is missing",
+		"*/31 * * * *":                 "time zone is missing",
+		"0~30 * * * *":                 `"0~30" is neither`,
 		"1500ms":                       "whole seconds",
 		"-5m":                          "positive",
 		"0 3 * * *":                    `"0 3 * * * Europe/Berlin"`,

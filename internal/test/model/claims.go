@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -125,7 +126,7 @@ func asRun(a *locktable.Acquire, c claim) *locktable.Acquire {
 	if c.isScheduled {
 		now := min(max(o.UnixMilli, o.StartedAt), c.End-1)
 		left := time.Duration(c.End-now) * time.Millisecond
-		req.Wait = min(req.Wait, left-min(left/10, time.Minute))
+		req.Wait = min(req.Wait, left-min(left/10, 2*time.Second))
 	}
 	return &req
 }
@@ -139,7 +140,7 @@ func (m *Model) completeRun(name string, c claim, o *locktable.Options) {
 		took = j.took
 	}
 	m.recordAttempt(name, c, locktypes.Succeeded)
-	if periods := m.ledgers[name].periods; periods[len(periods)-1].Start < c.End {
+	if !slices.ContainsFunc(m.ledgers[name].periods, func(p *period) bool { return p.Start >= c.End }) {
 		j.Token, j.Outcome, j.LastSuccess, j.took = o.Completed, locktypes.Succeeded, o.UnixMilli, took
 	}
 	if l := m.locks[name]; l != nil {

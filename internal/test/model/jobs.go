@@ -87,7 +87,7 @@ func (m *Model) markJob(i int, name string, mode locktable.Mode, o *locktable.Op
 	if o.Every != "" && (o.Every != j.Schedule || c.Start < j.Since) {
 		j.Since = c.Start
 	}
-	if o.Every != "" || o.ExpectEvery != 0 {
+	if o.Every != "" || (o.ExpectEvery != 0 && j.Schedule == "") {
 		j.Schedule, j.Interval, j.isExclusive = o.Every, o.ExpectEvery, mode == locktable.Exclusive
 	}
 	j.hasPeriods = j.hasPeriods || c.hasPeriod()
@@ -112,7 +112,7 @@ func (m *Model) isRun(j *job, h *hold, outcome locktypes.Outcome) bool {
 	case mayRetry && outcome == locktypes.NoOutcome:
 		return false
 	case j.countsOnlyClaims() && !m.predatesClaims(h):
-		return h.claim.isRun
+		return h.claim.hasPeriod() || (h.claim.isRun && j.Schedule == "")
 	case j.Interval == 0 && j.Schedule == "":
 		return m.becomesPrevious(h, j.Name)
 	}

@@ -13,8 +13,8 @@ const keptPeriods = 8
 
 // ledger lists the recent periods of a lock in which a run has ended.
 type ledger struct {
-	periods     []*period     // ordered by their start
-	lastDropped uint64        // start of the latest period that did not fit
+	periods     []*period     // ordered by their end, as of their first run
+	lastDropped uint64        // end of the latest period that did not fit
 	expiresAt   time.Duration // 0 if the ledger lasts as long as its job
 }
 
@@ -28,7 +28,7 @@ type period struct {
 	retryAt     time.Duration
 }
 
-// Successes returns the periods of a lock that are on record as succeeded, oldest first.
+// Successes returns the periods of a lock that are on record as succeeded.
 func (m *Model) Successes(name string) (periods []locktable.Period) {
 	if g := m.ledgers[name]; g != nil {
 		for _, p := range g.periods {
@@ -42,6 +42,9 @@ func (m *Model) Successes(name string) (periods []locktable.Period) {
 
 // countsFor reports whether the runs of p count for a request with the claim c.
 func (p *period) countsFor(c claim) bool {
+	if c.isScheduled && p.isScheduled {
+		return c.Period == p.Period
+	}
 	if c.isScheduled {
 		return c.Start <= p.Start && p.Start < c.End
 	}
@@ -72,7 +75,7 @@ func (m *Model) findPeriod(name string, c claim) (last *period) {
 func (m *Model) verdict(name string, c claim) locktable.Code {
 	g, p := m.ledgers[name], m.findPeriod(name, c)
 	switch {
-	case p == nil && g != nil && c.isScheduled && c.Start <= g.lastDropped:
+	case p == nil && g != nil && c.isScheduled && c.End <= g.lastDropped:
 		return locktable.PeriodOver
 	case p == nil:
 		return 0
@@ -131,20 +134,28 @@ func (m *Model) recordAttempt(name string, c claim, outcome locktypes.Outcome) {
 	g, p := m.ledgers[name], m.findPeriod(name, c)
 	if p == nil {
 		p = &period{Period: c.Period, isScheduled: c.isScheduled}
-		earlier := slices.DeleteFunc(slices.Clone(g.periods), func(q *period) bool { return q.Start >= c.Start })
-		g.periods = slices.Insert(g.periods, len(earlier), p)
+		position := 0
+		for i, q := range g.periods {
+			if q.End <= c.End {
+				position = i + 1
+			}
+		}
+		g.periods = slices.Insert(g.periods, position, p)
 	}
 	switch {
 	case p.outcome == locktypes.Succeeded:
 	case outcome == locktypes.Succeeded:
 		m.recordMissed(name, c)
-		p.outcome, p.retryAt, p.End = outcome, 0, max(p.End, c.End)
+		p.outcome, p.retryAt = outcome, 0
+		if !p.isScheduled {
+			p.End = max(p.End, c.End)
+		}
 	default:
 		p.attempts++
 		p.outcome, p.retryAt = outcome, m.clock+retryDelay(p.attempts, c.Length())
 	}
 	if len(g.periods) > keptPeriods {
-		g.lastDropped = max(g.lastDropped, g.periods[0].Start)
+		g.lastDropped = max(g.lastDropped, g.periods[0].End)
 		g.periods = g.periods[1:]
 	}
 	m.keepLedger(name, c.Length())
@@ -165,8 +176,14 @@ func (m *Model) recordMissed(name string, c claim) {
 		return
 	}
 	j := m.jobs[name]
-	isPrevious := func(p locktable.Period) bool { return p.Start < c.Start && c.Start <= p.End }
-	if j.Since < c.Start && !slices.ContainsFunc(m.Successes(name), isPrevious) {
+	isPrevious := func(p *period) bool {
+		end := p.End
+		if !p.isScheduled {
+			end = p.Start + millis(c.Length()) + earlyStart(c.Period)
+		}
+		return p.outcome == locktypes.Succeeded && p.Start < c.Start && c.Start <= end
+	}
+	if j.Since < c.Start && !slices.ContainsFunc(m.ledgers[name].periods, isPrevious) {
 		j.Missed = c.Start
 	} else if j.Missed == c.End {
 		j.Missed = 0

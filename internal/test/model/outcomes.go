@@ -97,14 +97,18 @@ func (m *Model) recordRun(h *hold, reason locktable.EndReason, at time.Duration)
 	if !h.isRecorded {
 		h.isRecorded, h.took = true, max(at-h.grantedAt, 0)
 	}
+	outcome := r.result.Outcome
+	if h.claim.isScheduled && outcome == locktypes.NoOutcome {
+		outcome = locktypes.Interrupted
+	}
 	// Breaking a run without a schedule does not use up its attempt.
 	isExcused := reason == locktable.Broken && !h.claim.isScheduled && r.result.Outcome != locktypes.Succeeded
 	if endsWork && h.claim.hasPeriod() && !isExcused {
-		m.recordAttempt(h.names[0], h.claim, r.result.Outcome)
+		m.recordAttempt(h.names[0], h.claim, outcome)
 	}
 	for _, name := range h.names {
 		if endsWork {
-			m.endWork(h, name, r.result.Outcome)
+			m.endWork(h, name, outcome)
 		}
 		if !m.becomesPrevious(h, name) {
 			continue

@@ -36,7 +36,10 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 			{Every: "1s"},
 			{Period: locktable.Period{Start: 1000, End: 2000}},
 			{Every: "1s", Period: locktable.Period{Start: 1000, End: 2000}, UnixMilli: 1000},
-			{Every: "1s", Period: locktable.Period{Start: 1000, End: 2000}, StartedAt: 1000, Completed: 1, UnixMilli: 1000},
+			{
+				Every: "1s", Period: locktable.Period{Start: 1000, End: 2000},
+				StartedAt: 1000, Completed: 1, UnixMilli: 1000,
+			},
 			{Liveness: []byte{1}},
 			{HoldSpan: make([]byte, locktypes.TraceContextLen)},
 			{Result: locktable.Result{Outcome: locktypes.Failed}},

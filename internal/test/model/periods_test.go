@@ -45,8 +45,8 @@ func (h *history) addPeriodOptions(t *rapid.T, a *locktable.Acquire, o *locktabl
 	}
 	startedAt := o.UnixMilli
 	if randomInt(t, "started at", 3) > 0 {
-		skew := pick(t, "host skew", []time.Duration{0, 0, 0, 0, 0, 0, 1, -1, 5, -5, 10, -10, -20, -150})
-		startedAt = uint64(int64(startedAt) + (skew * h.periodLength / 10).Milliseconds())
+		skew := pick(t, "host skew", []int64{0, 0, 0, 0, 0, 0, 1, -1, 5, -5, 10, -10, -20, -150})
+		startedAt = uint64(int64(startedAt) + skew*h.periodLength.Milliseconds()/10)
 		o.StartedAt = startedAt
 	}
 	if len(a.Names) != 1 || a.Mode != locktable.Exclusive || a.Reentrant || randomInt(t, "schedule", 2) == 0 {
@@ -81,7 +81,8 @@ func (h *history) fillLedger(t *rapid.T) {
 		o.StartedAt = o.UnixMilli - uint64(age.Milliseconds())
 		setSchedule(o, h.periodLength, o.StartedAt)
 		h.apply(t, &locktable.Acquire{
-			Header: locktable.Header{Options: o}, Request: h.request(t), Names: []string{"a"}, Mode: locktable.Exclusive,
+			Header: locktable.Header{Options: o}, Request: h.request(t),
+			Names: []string{"a"}, Mode: locktable.Exclusive,
 		})
 	}
 }
