@@ -121,6 +121,8 @@ func checkRestoredJobs(t *testing.T, got, want storedState) {
 	options := cmp.Options{
 		cmpopts.IgnoreSliceElements(func(j locktable.Job) bool { return wasRunning(j.Name) }),
 		cmpopts.IgnoreSliceElements(func(j locktable.JobDetails) bool { return wasRunning(j.Name) }),
+		cmpopts.SortSlices(func(a, b locktable.Job) bool { return a.Name < b.Name }),
+		cmpopts.SortSlices(func(a, b locktable.JobDetails) bool { return a.Name < b.Name }),
 	}
 	if diff := cmp.Diff(want.Jobs, got.Jobs, options); diff != "" {
 		t.Errorf("jobs differ (-stored +restored):\n%s", diff)
