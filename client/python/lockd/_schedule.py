@@ -98,10 +98,14 @@ def _matches(field: Any, number: int) -> bool:
 
 
 def _translate_crontab(crontab: Any) -> str:
-    return _format(crontab, _crontab_values(crontab), crontab.app.timezone)
+    # The app of a crontab defaults to the one that was created last, which any task can change.
+    app = (sys.modules["celery"].current_task or crontab).app
+    return _format(crontab, _crontab_values(crontab), app.timezone)
 
 
 def _crontab_values(crontab: Any) -> dict[str, Any]:
+    if crontab.nowfun:
+        raise _untranslatable(crontab, "its nowfun replaces the time zone of the app")
     fields = [0], crontab.minute, crontab.hour, crontab.day_of_month, crontab.month_of_year, crontab.day_of_week
     return dict(zip(_RANGES, fields))
 

@@ -60,10 +60,20 @@ class ScheduleTest(ClientTest):
         self.assertEqual(schedule_text(yearly), f"0 3 1 {DISTANT_MONTH} * America/New_York")
         self.assertEqual([job(), job()], ["ran", None])
 
+    def test_zone_is_that_of_the_running_task(self) -> None:
+        app, daily = Celery(set_as_current=False), crontab(minute=0, hour=3)
+        app.conf.timezone = "America/New_York"
+
+        def report() -> str:
+            return schedule_text(daily)
+
+        self.assertEqual(app.task(report, shared=False)(), "0 3 * * * America/New_York")
+
     def test_schedule_without_an_equivalent_is_rejected(self) -> None:
         cases: list[tuple[str, Any]] = [
             ("cannot require both", CronTrigger(day="1-7", day_of_week="mon", timezone="UTC")),
             ("cannot require both", crontab(day_of_month="1-7", day_of_week="mon")),
+            ("nowfun", crontab(hour=3, nowfun=datetime.datetime.now)),
             ("no field for the week", CronTrigger(week="*/2", timezone="UTC")),
             ("no field for the year", CronTrigger(year=2030, timezone="UTC")),
             ("not a number", CronTrigger(day="2nd mon", timezone="UTC")),
