@@ -1,5 +1,6 @@
 package io.github.lockd;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.github.lockd.testing.LockdExtension;
@@ -46,6 +47,23 @@ class WarningsTest {
         assertThrows(TimeoutException.class, () -> dropped.get(1, TimeUnit.MILLISECONDS));
         blocker.close();
         awaitMessage("\"dropped\" is held, but no code has received it");
+    }
+
+    @Test
+    void unconfirmedReleaseUnlessItsSuccessIsRecorded(LockdNode node) throws Exception {
+        try (LockdClient client = node.clientBuilder().ttl(Fixtures.SHORT).build()) {
+            for (NamedLock lock : List.of(client.getLock("run").every("@yearly UTC"), client.getLock("plain"))) {
+                Hold hold = lock.acquire();
+                hold.setResult(ScheduledJobTest.SUCCESS);
+                node.disconnect();
+                Future<Void> released = hold.releaseAsync();
+                Fixtures.awaitLock(node, lock.names().get(0), 0, 0);
+                node.reconnect();
+                released.get();
+            }
+        }
+        awaitMessage("\"plain\": the session was lost");
+        assertEquals(List.of(), MESSAGES.stream().filter(text -> text.contains("\"run\": the session")).toList());
     }
 
     @Test

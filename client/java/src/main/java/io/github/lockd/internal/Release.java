@@ -62,7 +62,9 @@ final class Release extends ReleaseOperation {
             return;
         }
         if (!answer.isGone()) { // the hold was valid until its release, so the work was safe
-            Log.warn(subject.get() + ": the session was lost before the cluster confirmed the release");
+            if (!hold.isCompleted()) { // a Completion records the success, or reports that it cannot
+                Log.warn(subject.get() + ": the session was lost before the cluster confirmed the release");
+            }
             return;
         }
         hold.recordLateLoss(hold.session.holds.causeOfEnd(hold.token()));
