@@ -9,6 +9,7 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/integrations/internal/javaproject"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 var java = javaproject.Project{
@@ -19,6 +20,7 @@ var java = javaproject.Project{
 	Sources: func(t *testing.T) map[string]string {
 		sources := map[string]string{
 			"Replica":  check.Read(t, "testdata/Replica.java"),
+			"RunNow":   check.Read(t, "testdata/RunNow.java"),
 			"Launcher": javaImports + javaLauncher,
 		}
 		for _, block := range docgen.Blocks(t, cronPage, "java") {
@@ -59,4 +61,21 @@ const javaLauncher = `class Launcher {
 // runJava ignores the source of an example, because the project contains all of them.
 func runJava(scheduler string) func(*testing.T, string) []string {
 	return func(t *testing.T, _ string) []string { return java.Command(t, "Launcher", scheduler) }
+}
+
+func TestQuartzRunNowUsesRepeatingTrigger(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	command := java.Command(t, "RunNow")
+	out, err := check.Output(check.Command(t, command[0], command[1:]...))
+	check.OK(t, err)
+	for _, want := range []string{
+		"triggers=0: it fires only once, and its job has 0 repeating triggers instead of one; use Schedule.of",
+		"triggers=1: 0 0 3 * * * Asia/Tokyo at Optional.empty",
+		"triggers=2: it fires only once, and its job has 2 repeating triggers instead of one; use Schedule.of",
+	} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the output lacks %q:\n%s", want, out)
+		}
+	}
 }

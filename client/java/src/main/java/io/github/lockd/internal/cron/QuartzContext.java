@@ -3,8 +3,11 @@ package io.github.lockd.internal.cron;
 import io.github.lockd.internal.util.InvalidArgumentException;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Arrays;
 import java.util.Date;
+import java.util.List;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.TimeZone;
 
 /**
@@ -13,7 +16,8 @@ import java.util.TimeZone;
  */
 public final class QuartzContext {
     private final Object context;
-    private final Object trigger;
+    private final Object fired;
+    private final Object trigger; // supplies the schedule
 
     public QuartzContext(Object context) {
         this.context = Objects.requireNonNull(context, "context");
@@ -21,9 +25,10 @@ public final class QuartzContext {
             throw new InvalidArgumentException(
                     "invalid context: " + context.getClass().getName() + " is not an org.quartz.JobExecutionContext");
         }
-        trigger = get(context, "JobExecutionContext", "getTrigger");
+        fired = get(context, "JobExecutionContext", "getTrigger");
+        trigger = firesOnce(fired) ? repeatingTrigger() : fired;
         if (get(trigger, "Trigger", "getCalendarName") != null) {
-            throw invalidTrigger("it has a calendar, whose excluded times would count as missed");
+            throw invalid(trigger, "it has a calendar, whose excluded times would count as missed");
         }
     }
 
@@ -41,19 +46,33 @@ public final class QuartzContext {
     /** Returns the interval of any other trigger. */
     public Duration interval() {
         if (!isInstance(trigger, "SimpleTrigger")) {
-            throw invalidTrigger("it is neither a CronTrigger nor a SimpleTrigger");
-        }
-        if ((int) get(trigger, "SimpleTrigger", "getRepeatCount") == 0) {
-            throw invalidTrigger("it fires only once, so it has no schedule");
+            throw invalid(trigger, "it is neither a CronTrigger nor a SimpleTrigger");
         }
         return Duration.ofMillis((long) get(trigger, "SimpleTrigger", "getRepeatInterval"));
     }
 
-    public Instant scheduledTime() {
-        return ((Date) get(context, "JobExecutionContext", "getScheduledFireTime")).toInstant();
+    /** Returns the scheduled fire time, unless the schedule is that of another trigger. */
+    public Optional<Instant> scheduledTime() {
+        Date time = (Date) get(context, "JobExecutionContext", "getScheduledFireTime");
+        return firesOnce(fired) ? Optional.empty() : Optional.of(time.toInstant());
     }
 
-    private InvalidArgumentException invalidTrigger(String problem) {
+    private Object repeatingTrigger() {
+        Object scheduler = get(context, "JobExecutionContext", "getScheduler");
+        List<?> all = (List<?>) get(scheduler, "Scheduler", "getTriggersOfJob", get(fired, "Trigger", "getJobKey"));
+        List<?> repeating = all.stream().filter(other -> !firesOnce(other)).toList();
+        if (repeating.size() != 1) {
+            throw invalid(fired, "it fires only once, and its job has " + repeating.size()
+                    + " repeating triggers instead of one; use Schedule.of with the job's schedule");
+        }
+        return repeating.get(0);
+    }
+
+    private static boolean firesOnce(Object trigger) {
+        return isInstance(trigger, "SimpleTrigger") && (int) get(trigger, "SimpleTrigger", "getRepeatCount") == 0;
+    }
+
+    private static InvalidArgumentException invalid(Object trigger, String problem) {
         return new InvalidArgumentException("invalid trigger " + get(trigger, "Trigger", "getKey") + ": " + problem);
     }
 
@@ -65,9 +84,10 @@ public final class QuartzContext {
         }
     }
 
-    private static Object get(Object target, String type, String getter) {
+    private static Object get(Object target, String type, String getter, Object... arguments) {
+        Class<?>[] types = Arrays.stream(arguments).map(Object::getClass).toArray(Class<?>[]::new);
         try {
-            return quartzType(target, type).getMethod(getter).invoke(target);
+            return quartzType(target, type).getMethod(getter, types).invoke(target, arguments);
         } catch (ReflectiveOperationException e) {
             throw new IllegalStateException("cannot call org.quartz." + type + "." + getter, e);
         }
