@@ -297,8 +297,8 @@ func (c *Client) observeQueue(
 // longer. It then logs a warning, and the release continues in the background.
 //
 // With [Every], a function that returns nil after ctx has ended counts as interrupted, and WithLock
-// returns the cause. After a success, WithLock waits for up to a minute, or for [Timeout], and then
-// returns [ErrNotRecorded].
+// returns the cause. After a success, WithLock waits for up to 50 seconds, or for [Timeout], and
+// then returns [ErrNotRecorded].
 func (c *Client) WithLock(
 	ctx context.Context,
 	name string,

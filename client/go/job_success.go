@@ -17,7 +17,7 @@ var ErrNotRecorded = newSubError(ErrUnavailable, "the work is done but not recor
 
 const (
 	// defaultReportTimeout limits the report of a success by WithLock, unless Timeout is set.
-	defaultReportTimeout = time.Minute
+	defaultReportTimeout = 50 * time.Second
 
 	// reportRetryDelay is the pause after a report that the cluster had no capacity for.
 	reportRetryDelay = 250 * time.Millisecond

@@ -8,9 +8,7 @@
 //	_, err := scheduler.NewJob(gocron.CronJob(schedule, false), gocron.NewTask(task))
 //
 // The other replicas stand by, and finish a run that fails. A standby occupies one of the slots of
-// gocron.WithLimitConcurrentJobs. If both day fields are restricted and one of them starts with "*/",
-// gocron runs the job on the days of either field, but lockd expects both to match. Write that field
-// as a range instead, such as "1-31/2".
+// gocron.WithLimitConcurrentJobs.
 //
 // The scheduler's Shutdown cancels the contexts of running jobs. To let them finish, call
 // [client.Client.Shutdown] first.

@@ -19,7 +19,7 @@ type Option func(*settings)
 // Timeout limits how long a run waits for the cluster to respond. After d, the run fails with
 // [client.ErrUnavailable] and does not start.
 //
-// For [RunOnce], the default is one minute. A standby that is queued waits through any outage. The
+// For [RunOnce], the default is 50 seconds. A standby that is queued waits through any outage. The
 // timeout also limits the report of a success; see [client.ErrNotRecorded].
 //
 // For a Locker or an Elector, the default is half of the minimum hold time, up to 10 seconds. With

@@ -3,6 +3,7 @@ package cron_test
 import (
 	"context"
 	"log/slog"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -77,6 +78,32 @@ func TestRunOnceStandbyWaitsThroughOutage(t *testing.T) {
 	})
 }
 
+func TestRunOnceContinuesInCurrentPeriodAfterOutage(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, b *replica) {
+		first := call(t.Context(), a.task(lasting(time.Minute, errJobFailed)))
+		standby := call(t.Context(), b.task(lasting(0, nil)))
+		b.partition()
+		advance(61 * time.Minute)
+		b.heal()
+		wantError(t, "first run", <-first, errJobFailed)
+		wantError(t, "standby", <-standby, nil)
+		wantError(t, "call in the new period", a.task(mustNotRun(t))(t.Context()), nil)
+		b.wantLog(t, "level=WARN", 1)
+		b.wantLog(t, "level=ERROR", 0)
+	})
+}
+
+func TestRunOnceDoesNotRepeatJobThatReturnsPeriodOver(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, _ *replica) {
+		task := a.task(func(ctx context.Context) error {
+			_, err := a.client.Lock(ctx, "other", client.Every(hourly), client.StartedAt(time.Now().Add(-2*time.Hour)))
+			return err
+		})
+		wantError(t, "task", task(t.Context()), client.ErrMissed)
+		a.wantLog(t, "\n", 0)
+	})
+}
+
 func TestRunOnceReportsMiss(t *testing.T) {
 	for name, test := range map[string]struct {
 		first job
@@ -103,7 +130,7 @@ func TestRunOnceReportsOutage(t *testing.T) {
 		a.partition()
 		err := a.task(mustNotRun(t))(t.Context())
 		wantError(t, "task", err, client.ErrUnavailable)
-		a.wantLog(t, "within 1m0s", 1)
+		a.wantLog(t, "within 50s", 1)
 	})
 }
 
@@ -203,5 +230,28 @@ func TestRunOnceRejectsInvalidArguments(t *testing.T) {
 		}
 		_, err = cron.NewLocker[cron.Lock](a.client, "", atLeast, cron.Attempts(1))
 		wantError(t, "Locker with Attempts", err, client.ErrInvalid)
+	})
+}
+
+func TestRunOnceTranslatesDaysOfGocron(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, _ *replica) {
+		for schedule, want := range map[string]string{
+			"CRON_TZ=UTC 0 3 */2 * 1":     "CRON_TZ=UTC 0 3 1-31/2 * 1",
+			"CRON_TZ=UTC 0 0 3 1 * */2":   "CRON_TZ=UTC 0 0 3 1 * 0-6/2",
+			"CRON_TZ=UTC 0 3 * * 1/2":     "CRON_TZ=UTC 0 3 * * 1-6/2",
+			"0 3 ? * 2,MON/3 Asia/Tokyo":  "0 3 ? * 2,MON-6/3 Asia/Tokyo",
+			"0 3 ?/10 * */3 UTC":          "0 3 1-31/10 * 0-6/3 UTC",
+			"0 3 */1 * 1-5/2 UTC":         "0 3 */1 * 1-5/2 UTC",
+			"CRON_TZ=UTC */5 3 */2 */2 *": "CRON_TZ=UTC */5 3 */2 */2 *",
+			"@every 5m":                   "@every 5m",
+		} {
+			name := "jobs/" + url.QueryEscape(schedule)
+			wantError(t, schedule, cron.RunOnce(a.client, name, schedule, lasting(0, nil))(t.Context()), nil)
+			table, err := a.client.Jobs(t.Context(), name)
+			wantError(t, "Jobs", err, nil)
+			if len(table.Jobs) != 1 || table.Jobs[0].Schedule != want {
+				t.Errorf("%s: got jobs %+v, want one with the schedule %q", schedule, table.Jobs, want)
+			}
+		}
 	})
 }

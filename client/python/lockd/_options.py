@@ -81,7 +81,7 @@ class LockOptions(TypedDict, total=False):
     Without a with block, pass the outcome to release.
 
     The release of a success waits until the cluster has recorded it. If that takes longer than
-    timeout, or one minute by default, it raises Unavailable, and the job may run again.
+    timeout, or 50 seconds by default, it raises Unavailable, and the job may run again.
 
     The option requires one exclusive lock. It excludes at_least, retry_failed, expect_every and
     reentrant.

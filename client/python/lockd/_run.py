@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from . import wire
 from .errors import Error, Unavailable
 
-DEFAULT_TIMEOUT = 60  # seconds
+DEFAULT_TIMEOUT = 50  # seconds; the call for a job of one minute ends before the next call is due
 
 
 class NotRecorded(Unavailable):

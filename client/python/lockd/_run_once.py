@@ -82,6 +82,9 @@ def run_once(
     lost, or Unavailable if the cluster did not respond. A standby raises Closed at a shutdown of
     the client, and at the program's exit if it waits in a ThreadPoolExecutor.
 
+    If the period ends before the cluster responds, as in an outage, the call logs a warning and
+    makes one request for the current period, whose call the scheduler may have dropped.
+
     A coroutine function runs in a task of its own, which is canceled when the lock is lost. Any
     other function must check current_lock(). A run that was canceled or has lost its lock is not a
     success, even if it returns.
@@ -100,7 +103,7 @@ def run_once(
         at_most: The time after which a run loses its lock with TimeLimit. See LockOptions.
         timeout: How long a call tries to reach the cluster, before the run and again to record a
             success. A standby waits through an outage. If wait is set, the client's own timeout
-            also applies, in addition to wait. Default: one minute. With at_least, it must be
+            also applies, in addition to wait. Default: 50 seconds. With at_least, it must be
             shorter than that, and the default is half of at_least, up to 10 seconds.
         client: The client to use. Either class works with both kinds of function. Default: a shared
             client that the LOCKD_* environment variables configure on the first call.
@@ -194,11 +197,14 @@ class _Attempt:
     options: LockOptions
     timeout: int  # nanoseconds
     grant: Grant | None = None  # None if the run is skipped
+    is_pending: bool = True  # whether the caller must make a request
+    may_continue: bool = True  # whether the current period may follow one that is over
 
     @contextlib.contextmanager
     def request(self) -> Iterator[Job[Grant]]:
         """Yield the job that acquires the lock. The caller must store its result in grant."""
         start, worker = wire.now(), self.client._worker
+        self.is_pending = False
         request = build_request((self.name,), self.options)
         request.timeout = self.timeout / wire.SECOND
         if request.run:
@@ -211,9 +217,13 @@ class _Attempt:
         except Skipped:
             log.info("skipping %r: the job has succeeded in this period", self.name)
         except (NotAcquired, Deadlock) as error:  # the caller itself can be running the job
-            if request.run or isinstance(error, Missed):
+            if request.run and self.may_continue and error.code == wire.PERIOD_OVER:
+                log.warning("the job missed a period, and continues with the current one: %s", error)
+                self.is_pending, self.may_continue = True, False
+            elif request.run or isinstance(error, Missed):
                 raise
-            log.info("skipping %r: the job is running or has run recently", self.name)
+            else:
+                log.info("skipping %r: the job is running or has run recently", self.name)
         if not request.run:  # the cluster ends the wait of a run with a schedule
             self._discard_if_late(request, start)
 
@@ -238,8 +248,9 @@ class _Attempt:
 def _wrap_blocking(job: Callable[..., T], new_attempt: Callable[..., _Attempt]) -> Callable[..., T | None]:
     def wrapper(*args: object, **kwargs: object) -> T | None:
         attempt = new_attempt(*args, **kwargs)
-        with attempt.request() as request:
-            attempt.grant = request.result()
+        while attempt.is_pending:
+            with attempt.request() as request:
+                attempt.grant = request.result()
         if not attempt.grant:
             return None
         with Lock(attempt.client._worker, attempt.grant) as lock, _set_current(lock):
@@ -255,8 +266,9 @@ def _wrap_async(
 ) -> Callable[..., Awaitable[T | None]]:
     async def wrapper(*args: object, **kwargs: object) -> T | None:
         attempt = new_attempt(*args, **kwargs)
-        with attempt.request() as request:
-            attempt.grant = await request.async_result()
+        while attempt.is_pending:
+            with attempt.request() as request:
+                attempt.grant = await request.async_result()
         if not attempt.grant:
             return None
         async with AsyncLock(attempt.client._worker, attempt.grant) as lock:

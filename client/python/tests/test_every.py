@@ -115,6 +115,18 @@ class PeriodTest(EveryTest):
             with mock.patch.object(_clock, "unix_milliseconds", return_value=wrong):
                 self.assert_missed(code, self.once())
 
+    def test_call_continues_in_the_current_period(self) -> None:
+        async def coroutine() -> str:
+            return "ran"
+
+        now = _clock.unix_milliseconds()
+        async_job = lockd.run_once(f"{self.name}/async", every=YEARLY, client=self.client)(coroutine)
+        for call in self.once(), lambda: asyncio.run(async_job()):
+            clock = mock.patch.object(_clock, "unix_milliseconds", side_effect=[now - 400 * 86_400_000, now])
+            with clock, self.assertLogs("lockd", "WARNING") as logs:
+                self.assertEqual(call(), "ran")
+            self.assertIn("missed a period", logs.output[0])
+
     def test_start_time_is_sent_only_with_runs(self) -> None:
         cases: list[tuple[lockd.LockOptions, int]] = [
             ({"every": "5m"}, 1),

@@ -99,9 +99,12 @@ export class SkippedError extends LockdError {
 /** The job has not succeeded in this period, and this call cannot run it. The message has the cause. */
 export class MissedError extends LockdError {
   override name = "MissedError";
+  /** Whether the period had ended, so that a new call would belong to a later one. */
+  readonly isPeriodOver: boolean;
 
-  constructor(message: string, options?: ErrorOptions & { holder?: string }) {
+  constructor(message: string, options?: ErrorOptions & { holder?: string; isPeriodOver?: boolean }) {
     super("not-acquired", message, options);
+    this.isPeriodOver = options?.isPeriodOver ?? false;
   }
 }
 
@@ -179,7 +182,7 @@ export function wireError(wireCode: number, text = "", holder = ""): LockdError 
   const [code, defaultMessage] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
   if (wireCode === Code.Skipped) return new SkippedError(text || defaultMessage, { holder });
   if (wireCode >= Code.RunFailed && wireCode <= Code.JobTableFull)
-    return new MissedError(text || defaultMessage, { holder });
+    return new MissedError(text || defaultMessage, { holder, isPeriodOver: wireCode === Code.PeriodOver });
   return new LockdError(code, text || defaultMessage, { holder });
 }
 

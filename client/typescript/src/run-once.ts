@@ -12,9 +12,10 @@ import { checkTimeZone, nodeCronSchedule } from "./node-cron.js";
 import { boolean, checkOptions, type Signature, text, typeName, unchecked } from "./options.js";
 import { wallClock } from "./real-time.js";
 import { checkDuration, checkName, invalid, rejectGenerator } from "./validate.js";
+import { warn } from "./warnings.js";
 
-/** The default timeout of a job with a schedule, in milliseconds. */
-const DEFAULT_TIMEOUT = 60_000;
+/** The default timeout with a schedule. The call for a job of one minute ends before the next is due. */
+const DEFAULT_TIMEOUT = 50_000;
 /** Limits the default timeout with `atLeast`. It is long enough for the cluster to elect a leader. */
 const MAX_DEFAULT_TIMEOUT = 10_000;
 const MAX_AT_LEAST = 30 * 86_400_000;
@@ -59,7 +60,7 @@ export interface RunOnceOptions extends Pick<LockOptions, "attempts" | "atMost" 
   wait?: Duration | undefined;
   /**
    * How long a call waits for an unreachable cluster, both before the run and to record its success.
-   * A standby waits through an outage. Default: 1 minute.
+   * A standby waits through an outage. Default: 50 seconds.
    *
    * With `atLeast`, it is added to `wait`, and must be shorter than `atLeast`. The client's own
    * timeout also applies, and the default is half of `atLeast`, up to 10 seconds.
@@ -112,6 +113,9 @@ const running = new AsyncLocalStorage<Lock>();
  * `unavailable` if the cluster does not respond in time, and with a LockLostError if the lock was
  * lost while the job ran. As with `Client.withLock`, an error from the job takes precedence, even an
  * AbortError.
+ *
+ * If the period ends before the cluster responds, as in an outage, the call emits a warning and makes
+ * one request for the current period. The scheduler may have dropped the call for that period.
  */
 export function runOnce<This, Args extends unknown[], Result>(
   name: string | ((this: This, ...args: Args) => string),
@@ -169,6 +173,7 @@ async function runEvery(
   every: string | number,
   settings: Settings,
   job: () => unknown,
+  mayContinue = true,
 ): Promise<unknown> {
   const { request, wait, timeout, client } = settings;
   const options = { ...request, every, wait, [JOB_CALL]: { startedAt: wallClock(), timeout } };
@@ -186,6 +191,10 @@ async function runEvery(
       throw new MissedError(`${name}: the job has ended with the outcome ${run.result?.outcome ?? "unknown"}`);
     return value;
   } catch (error) {
+    if (mayContinue && !run && error instanceof MissedError && error.isPeriodOver) {
+      warn("LOCKD_PERIOD_MISSED", `the job missed a period, and continues with the current one: ${error.message}`);
+      return await runEvery(name, every, settings, job, false);
+    }
     if (run || !(error instanceof SkippedError)) throw error;
     return undefined;
   }

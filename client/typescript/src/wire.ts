@@ -58,6 +58,7 @@ export const Code = {
   Embargo: 16,
   Skipped: 27,
   RunFailed: 28,
+  PeriodOver: 31,
   JobTableFull: 33,
   Overloaded: 107,
   DiskFull: 108,

@@ -110,6 +110,21 @@ test("the start of the call selects the period", async (t) => {
   await assert.rejects(newClient(t).lock(t.name, startedAt(7_200_000)), /period has not begun/);
 });
 
+test("a call whose period is over asks once for the current period", async (t) => {
+  const client = newClient(t);
+  const warn = t.mock.method(process, "emitWarning", ignore);
+  const job = runOnce(t.name, { every, client }, ran);
+  const past = Date.now() - 400 * 86_400_000;
+  const clock = t.mock.method(Date, "now", () => past);
+  await assert.rejects(job(), { name: "MissedError", isPeriodOver: true });
+  const call = job();
+  clock.mock.restore();
+  assert.equal(await call, "ran");
+  const inner = () => client.lock(t.name, { every, [JOB_CALL]: { startedAt: past - 400 * 86_400_000 } } as LockOptions);
+  await assert.rejects(runOnce(`${t.name}/outer`, { every, client, attempts: 1 }, inner)(), /period has ended/);
+  assert.equal(warn.mock.calls.filter((call) => /missed a period/.test(`${call.arguments[0]}`)).length, 2);
+});
+
 test("a nested call, and a skip that the job throws, are errors", async (t) => {
   await assert.rejects(runOnce(t.name, { every }, runOnce(t.name, { every }, ran))(), { code: "already-held" });
   const skip = () => Promise.reject(new SkippedError("another job"));

@@ -87,7 +87,7 @@ public interface NamedLock {
      * succeeded, and with {@link MissedException} if its wait or the period ends without a success.
      *
      * <p>The release of a successful run waits until the cluster has recorded it, for the {@link
-     * #timeout} or else one minute. It then throws {@link UnavailableException}, which {@link
+     * #timeout} or else 50 seconds. It then throws {@link UnavailableException}, which {@link
      * Hold#close} only logs, and the job may run again.
      *
      * <p>The request needs one exclusive lock. It cannot have {@link #minHold}, {@link

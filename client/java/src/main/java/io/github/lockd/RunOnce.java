@@ -21,6 +21,9 @@ import java.util.concurrent.CancellationException;
  * another replica. The other replicas stand by on their calling threads, and one of them repeats a
  * run that has failed or crashed. A shutdown ends that wait with {@link ClientClosedException}.
  *
+ * <p>If the period ends before the cluster responds, as in an outage, the call logs a warning and
+ * makes one request for the current period, whose call the scheduler may have dropped.
+ *
  * <p>With a minimum hold time instead, a call is also skipped while the run of the same period is
  * in progress, and no replica repeats a failed run without {@link #retryFailed}.
  */
@@ -28,7 +31,7 @@ public interface RunOnce {
     /**
      * Returns a copy that waits for an unreachable cluster for the given time.
      *
-     * <p>With a schedule, the default is one minute. It applies before the run, and again to the
+     * <p>With a schedule, the default is 50 seconds. It applies before the run, and again to the
      * report of a success. A call that already stands by waits through an outage.
      *
      * <p>With a minimum hold time, it must be shorter than that time. The default is half of it, up

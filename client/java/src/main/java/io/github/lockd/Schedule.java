@@ -86,9 +86,9 @@ public final class Schedule {
      * <p>The trigger must be a {@code CronTrigger} without a year, or a {@code SimpleTrigger} that
      * repeats at an {@linkplain #of(Duration) interval}. It cannot have a calendar.
      *
-     * <p>A trigger that fires only once, as after {@code Scheduler.triggerJob} or a recovery, has no
-     * schedule. The job must then have exactly one repeating trigger, which supplies the schedule.
-     * The time of the call selects the period.
+     * <p>A trigger that fires only once, as after {@code Scheduler.triggerJob} or a recovery, has
+     * no schedule. The job must then have exactly one repeating trigger, which supplies it. The
+     * time of the call selects the period.
      *
      * @param context the job's {@code org.quartz.JobExecutionContext}. The parameter has no
      *     stricter type, because the client does not depend on Quartz.
@@ -101,8 +101,8 @@ public final class Schedule {
 
     /**
      * Returns a copy for the one call that was scheduled at the given time. That time selects the
-     * period instead of the clock. If that period is over, a lock request fails, and {@link RunOnce}
-     * continues with the current period.
+     * period instead of the clock. If that period is over, a lock request fails, and {@link
+     * RunOnce} continues with the current period.
      */
     public Schedule at(Instant scheduledTime) {
         if (Objects.requireNonNull(scheduledTime, "scheduledTime").getEpochSecond() <= 0) {

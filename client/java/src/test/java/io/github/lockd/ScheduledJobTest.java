@@ -94,9 +94,18 @@ class ScheduledJobTest {
     void scheduledTimeSelectsThePeriod(LockdClient client) {
         Schedule hourly = Schedule.of(Duration.ofHours(1));
         for (int hours : new int[] {-3, 3}) {
-            RunOnce job = client.runOnce("a", hourly.at(Instant.now().plus(Duration.ofHours(hours))));
-            assertThrows(MissedException.class, () -> job.run(MUST_NOT_RUN));
+            NamedLock lock = client.getLock("a").every(hourly.at(Instant.now().plus(Duration.ofHours(hours))));
+            assertEquals(hours < 0, assertThrows(MissedException.class, lock::acquire).isPeriodOver());
         }
+    }
+
+    @Test
+    void onlyACallWhosePeriodIsOverContinuesInTheCurrentOne(LockdClient client) {
+        RunOnce early = client.runOnce("a", Schedule.of(YEARLY).at(Instant.now().plus(Duration.ofDays(800))));
+        assertThrows(MissedException.class, () -> early.run(MUST_NOT_RUN));
+        RunOnce late = client.runOnce("a", Schedule.of(YEARLY).at(Instant.now().minus(Duration.ofDays(400))));
+        assertTrue(late.run(hold -> {}));
+        assertFalse(client.runOnce("a", YEARLY).run(MUST_NOT_RUN));
     }
 
     @Test

@@ -14,8 +14,11 @@ import java.time.Instant;
  * @param startedAt the Unix time in milliseconds that selects the period of all its requests
  */
 record Run(LockSpec spec, long startedAt) {
-    /** The default wait for an unreachable cluster, before and after a run with a schedule. */
-    static final long DEFAULT_TIMEOUT = 60 * Clock.SECOND;
+    /**
+     * The default wait for an unreachable cluster, before and after a run with a schedule. It lets
+     * the call for a job of one minute end before the next call is due.
+     */
+    static final long DEFAULT_TIMEOUT = 50 * Clock.SECOND;
 
     /** Returns the run of a call that starts now, or null if the options describe no job. */
     static Run start(LockSpec spec) {

@@ -3,6 +3,7 @@ package io.github.lockd.internal;
 import io.github.lockd.Hold;
 import io.github.lockd.HoldFunction;
 import io.github.lockd.HoldTask;
+import io.github.lockd.MissedException;
 import io.github.lockd.RunOnce;
 import io.github.lockd.Schedule;
 import io.github.lockd.SkippedException;
@@ -115,9 +116,22 @@ record RunOnceImpl(LockImpl lock) implements RunOnce {
             return lock.forTask().tryAcquire();
         }
         try {
-            return Optional.of(lock.forTask().acquire());
+            return Optional.of(acquireInPeriod());
         } catch (SkippedException e) {
             return Optional.empty();
+        }
+    }
+
+    /** Follows a period that is over with the current one, whose call may have been dropped. */
+    private Hold acquireInPeriod() throws InterruptedException {
+        try {
+            return lock.forTask().acquire();
+        } catch (MissedException e) {
+            if (!e.isPeriodOver()) {
+                throw e;
+            }
+            Log.warn("the job missed a period, and continues with the current one: " + e.getMessage());
+            return lock.every(lock.spec.schedule.at(Instant.now())).forTask().acquire();
         }
     }
 

@@ -27,6 +27,7 @@ public final class Codes {
     public static final int NO_LEADER = 109;
 
     private static final int FIRST_MISSED = 28;
+    private static final int PERIOD_OVER = 31;
     private static final int LAST_MISSED = 33;
     private static final int FIRST_RETRYABLE = 107;
     private static final int LAST_RETRYABLE = 113;
@@ -49,12 +50,12 @@ public final class Codes {
             case 28 -> "the job has failed in this period, and this call cannot retry it";
             case 29 -> "other work, or the run of another period, holds the job's lock";
             case 30 -> "this period's run is still in progress";
-            case 31 -> "the period has ended without a success, or this host's clock is behind";
+            case PERIOD_OVER -> "the period has ended without a success, or this host's clock is behind";
             case 32 -> "the period has not begun, so this host's clock is ahead of the cluster's";
             default -> "the cluster's job table is full; remove unused jobs with \"lockd jobs forget\"";
         };
         String suffix = holder.isEmpty() ? "" : " (held by " + Text.quote(holder) + ")";
-        return new MissedException(subject + ": " + cause + suffix, holder);
+        return new MissedException(subject + ": " + cause + suffix, holder, code == PERIOD_OVER);
     }
 
     /** Returns the exception for a final code. {@code detail} may be empty. */
