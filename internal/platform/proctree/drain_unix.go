@@ -59,6 +59,9 @@ type drainState struct {
 	interval   time.Duration
 	lastReport Event       // the last Awaiting event
 	marks      map[int]int // descriptors of the marks of awaited orphans, by PID
+	// isHangupInherited is true if the command ignored SIGHUP when it exited. All its descendants
+	// inherit that, so it does not identify a daemon.
+	isHangupInherited bool
 }
 
 // recordTermination notes the current descendants if s is SIGTERM or SIGINT. isSent is true if the
@@ -102,7 +105,7 @@ func (g *guardian) continueDrain() (done bool) {
 		if len(all) == 0 {
 			return false // reap detects the end of the tree without the races of a process list
 		}
-		roles := assignRoles(all)
+		roles := g.assignRoles(all)
 		awaited := slices.DeleteFunc(slices.Clone(all), func(p process) bool { return !g.awaits(p, roles[p.pid]) })
 		if len(awaited) > 0 {
 			g.reportAwaited(awaited)

@@ -356,7 +356,7 @@ func (g *guardian) reportSignal(s syscall.Signal, toGroup bool) {
 func (g *guardian) reap() (done bool) {
 	for {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
+		pid, err := g.waitChild(&status)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil: // no children remain

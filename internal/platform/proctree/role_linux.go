@@ -67,7 +67,7 @@ func (g *guardian) markAwaited(awaited []process) {
 const maxAwaitedMarks = 64
 
 // assignRoles returns the roles of the descendants of this process, by PID.
-func assignRoles(all []process) map[int]role {
+func (g *guardian) assignRoles(all []process) map[int]role {
 	self, _ := readProcess(os.Getpid())
 	roles, children := map[int]role{}, map[int][]process{}
 	for _, p := range all {
@@ -75,7 +75,7 @@ func assignRoles(all []process) map[int]role {
 		switch {
 		case slices.Contains(p.files(), self.path(successorMark)):
 			roles[p.pid] = successor
-		case p.isDaemonOf(self):
+		case p.session != self.session, !g.drain.isHangupInherited && p.usesNohup(self):
 			roles[p.pid] = daemon
 		}
 	}
@@ -98,10 +98,9 @@ func assignRoles(all []process) map[int]role {
 	return roles
 }
 
-// isDaemonOf reports whether p has left the session of a guardian, or was started with nohup(1).
-func (p process) isDaemonOf(guardian process) bool {
-	return p.session != guardian.session ||
-		(p.ignores(syscall.SIGHUP) && !guardian.ignores(syscall.SIGHUP)) ||
+// usesNohup reports whether p, unlike its guardian, was started with nohup(1).
+func (p process) usesNohup(guardian process) bool {
+	return (p.ignores(syscall.SIGHUP) && !guardian.ignores(syscall.SIGHUP)) ||
 		(p.namesNohup() && !guardian.namesNohup())
 }
 

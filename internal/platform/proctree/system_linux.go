@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
@@ -66,8 +67,8 @@ type process struct {
 }
 
 // readProcess parses /proc/PID/stat; see proc_pid_stat(5). It returns false if the process is
-// missing or all its threads have exited. procfs.ProcStat lacks the fields sigignore, start_brk and
-// env_end.
+// missing or all its threads have exited, but p is valid until the process is reaped.
+// procfs.ProcStat lacks the fields sigignore, start_brk and env_end.
 func readProcess(pid int) (p process, ok bool) {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -86,9 +87,7 @@ func readProcess(pid int) (p process, ok bool) {
 	}
 	// The state is that of the main thread, which counts as a thread until the process is reaped.
 	isZombie := fields[0] == "Z"
-	if isZombie && (fields[threads] == "1" || fields[threads] == "0") {
-		return p, false
-	}
+	hasExited := isZombie && (fields[threads] == "1" || fields[threads] == "0")
 	p = process{pid: pid, name: rest[:end], startTime: fields[startTime], pageFaults: fields[faults]}
 	p.running = fields[0] == "R" || fields[0] == "D"
 	p.parent, _ = strconv.Atoi(fields[parent])
@@ -97,7 +96,7 @@ func readProcess(pid int) (p process, ok bool) {
 	p.ignoredSignals, _ = strconv.ParseUint(fields[ignored], 10, 64)
 	p.mainThreadExited = isZombie
 	p.parseImage(fields)
-	return p, true
+	return p, !hasExited
 }
 
 // parseImage sets image, forked and loading from the fields of /proc/PID/stat that follow the name.
@@ -168,6 +167,28 @@ func (p process) signal(s syscall.Signal) error {
 }
 
 func (g *guardian) descendants() []process { return descendants() }
+
+// waitChild reaps a child that has exited or reports one that has stopped, without blocking. It
+// first inspects the command, whose signal settings are visible only until it is reaped.
+func (g *guardian) waitChild(status *syscall.WaitStatus) (pid int, err error) {
+	var info struct { // siginfo_t; unix.Siginfo omits the PID
+		_   [3]int32
+		_   [0]uintptr // aligns the union
+		pid int32
+		_   [112]byte
+	}
+	const options = unix.WEXITED | unix.WSTOPPED | unix.WNOHANG | unix.WNOWAIT
+	err = unix.Waitid(unix.P_ALL, 0, (*unix.Siginfo)(unsafe.Pointer(&info)), options, nil)
+	pid = int(info.pid)
+	if err != nil || pid == 0 {
+		return 0, err
+	}
+	if pid == g.commandPID && g.commandRunning {
+		command, _ := readProcess(pid)
+		g.drain.isHangupInherited = command.ignores(syscall.SIGHUP)
+	}
+	return syscall.Wait4(pid, status, syscall.WNOHANG|syscall.WUNTRACED, nil)
+}
 
 // handleNoChildren reports the command's exit and returns true. A subreaper without children has no
 // descendants either.

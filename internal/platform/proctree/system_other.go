@@ -39,7 +39,12 @@ func (p process) isOrphan() bool { return p.isGroup }
 // process group, where it cannot be distinguished from a worker.
 const identifiesDaemons = false
 
-func assignRoles([]process) map[int]role { return nil }
+func (g *guardian) assignRoles([]process) map[int]role { return nil }
+
+// waitChild reaps a child that has exited or reports one that has stopped, without blocking.
+func (g *guardian) waitChild(status *syscall.WaitStatus) (pid int, err error) {
+	return syscall.Wait4(-1, status, syscall.WNOHANG|syscall.WUNTRACED, nil)
+}
 
 func (g *guardian) markAwaited([]process) {}
 
