@@ -43,6 +43,10 @@ wait for the lock to become available.
 holder and for "lockd history". Without --outcome, the exit code 0 means
 "succeeded" and any other code "failed".
 
+If the lease was acquired with --every, only --exit-code 0 or --outcome
+succeeded completes the job's period. Without an outcome, the run counts as
+interrupted. Repeating a release exits with 1, and keeps the recorded outcome.
+
 Examples:
 lockd lease release "$ref"
 lockd lease release "$ref" --outcome failed --message 'disk full'

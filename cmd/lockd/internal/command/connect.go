@@ -73,9 +73,14 @@ func (c *Context) ClientConfig() (cfg client.Config, err error) {
 // the timeout reports the cause itself, and a shorter outage should not cause an email from cron.
 func (c *Context) reportOutage(elapsed time.Duration, err error) {
 	if elapsed > c.Timeout() {
-		c.Infof("no node has been reachable for %s; retrying: %s",
-			apitypes.ApproxDuration(elapsed), strings.ReplaceAll(err.Error(), "\n", "; "))
+		c.PrintOutage(elapsed, err)
 	}
+}
+
+// PrintOutage prints the duration and the cause of an outage.
+func (c *Context) PrintOutage(elapsed time.Duration, err error) {
+	c.Infof("no node has been reachable for %s; retrying: %s",
+		apitypes.ApproxDuration(elapsed), strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
 // credential returns the contents of --credential-file, or nil if the flag is not set.

@@ -12,6 +12,12 @@ var (
 			"`--try --at-least` permits only one attempt.",
 		Remedy: "find the cause with lockd why NAME\nto permit another run now, use lockd jobs forget NAME",
 	}
+	RetryDelayed = &Problem{
+		Code:   exit.NotAcquired,
+		Format: "%s did not run: it has failed in this period, and the wait ended during the retry delay",
+		Cause:  "`--wait` or the period ended before the [retry delay](cron.md#retries) or a `--lock-delay`.",
+		Remedy: "find the cause of the failure with lockd why NAME\nto retry without the delay, use --every with --try",
+	}
 	RunBlocked = &Problem{
 		Code:   exit.NotAcquired,
 		Format: "%s did not run: other work or the run of another period blocks it",
@@ -66,6 +72,7 @@ var (
 // JobProblems lists the problems of jobs, in the order in which they are documented.
 var JobProblems = []*Problem{
 	RunFailed,
+	RetryDelayed,
 	RunBlocked,
 	RunUnfinished,
 	PeriodOver,

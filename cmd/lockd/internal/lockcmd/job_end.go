@@ -39,13 +39,17 @@ func jobError(req *lockRequest, p *diagnose.Problem) *exit.Error {
 
 // missedError returns the error for a run that was not granted although its period has not
 // succeeded. Neither --quiet nor -E 0 can hide it.
-func missedError(req *lockRequest, cause error) error {
+func (c *runner) missedError(req *lockRequest, cause error) error {
 	var code wire.Code
 	var holder string
 	if e, ok := errors.AsType[*client.Error](cause); ok {
 		code, holder = wire.Code(e.Code), e.Holder
 	}
-	err := jobError(req, cmp.Or(missedProblems[code], diagnose.StandbyTimedOut))
+	problem := cmp.Or(missedProblems[code], diagnose.StandbyTimedOut)
+	if code == wire.RunFailed && req.isStandby() && !c.Flags.IsSet("attempts") {
+		problem = diagnose.RetryDelayed
+	}
+	err := jobError(req, problem)
 	err.Code = cmp.Or(req.conflictExitCode, exit.NotAcquired)
 	if holder != "" {
 		err.Err = fmt.Errorf("%w (held by %q)", err.Err, holder)
@@ -96,7 +100,7 @@ func explainSignal(req *lockRequest, err error) error {
 	code, _ := exit.Status(sigErr)
 	return &exit.Error{
 		Code: code,
-		Err:  fmt.Errorf("%q did not run: a signal ended the wait (%s)", req.names[0], sigErr.Signal),
+		Err:  fmt.Errorf("%q did not run: a signal ended the wait: %s", req.names[0], err.Error()),
 		Hint: "check whether another host has run it with: lockd why " + textvalue.ShellQuote(req.names[0]),
 	}
 }

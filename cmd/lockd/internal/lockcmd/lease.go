@@ -38,10 +38,12 @@ func LeaseAcquire(p *command.Program) *cli.Command {
 			&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
 		}, scheduleFlags(), waitFlags()),
 		Description: `With --every, the lease is a run of a job, as described in "lockd help lock".
-Its period succeeds when "lockd lease release" reports --exit-code 0 or the
-outcome "succeeded". The exit code 0 always means that the lease was acquired.
-If the period has already succeeded, lockd prints no reference and exits with
-79, so that a script cannot repeat the work by mistake.
+Only "lockd lease release" with --exit-code 0 or --outcome succeeded completes
+the period. After any other release or an expiry, the job can run again.
+
+The exit code 0 always means that the lease was acquired. If the period has
+already succeeded, lockd prints no reference and exits with 79, so that a script
+cannot repeat the work by mistake.
 
 ` + limitHelp + `
 

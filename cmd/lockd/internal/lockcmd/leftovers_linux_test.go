@@ -9,6 +9,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/tier"
@@ -66,6 +67,8 @@ func TestSuccessWaitsForBackgroundWork(t *testing.T) {
 		"pipeline":        {"lock a", `true | sh -c "$WORKER" &`},
 		"shared input":    {"lock a", `exec < <(:); nohup tail --pid $PPID -f /dev/null <&0 & sh -c "$WORKER" <&0 &`},
 		"until-last":      {"lock a --until-last", `setsid sh -c "$WORKER" &`},
+		"SIGHUP ignored":  {"lock a", `trap '' HUP; sh -c "$WORKER" &`},
+		"under nohup":     {"lock a", `exec env _=nohup nohup sh -c 'sh -c "$WORKER" &'`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -89,6 +92,7 @@ func TestSuccessLeavesDaemons(t *testing.T) {
 	for name, start := range map[string]string{
 		"setsid":               `setsid sh -c "$WORKER" &`,
 		"nohup":                `nohup sh -c "$WORKER" &`,
+		"SIGHUP ignored":       `trap '' HUP; setsid sh -c "$WORKER" &`,
 		"handles SIGHUP":       `nohup env --default-signal=HUP sh -c "$WORKER" &`,
 		"in a subshell":        `{ cd / && nohup sh -c "$WORKER"; :; } &`,
 		"with a logger":        `nohup sh -c "$WORKER" | cat | cat &`,
@@ -163,6 +167,14 @@ func TestSignalEndsWaitAfterSuccess(t *testing.T) {
 	r.Signal(syscall.SIGINT)
 	pipetest.WaitClosed(t, r.lines)
 	expectOutcome(t, c, client.OutcomeInterrupted)
+}
+
+func TestTimeLimitNamesLeftover(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	r := startLeftover(t, clitest.StartServer(t), "-q lock a --at-most 5s", `sh -c "$WORKER" &`, "exit 0")
+	expectExit(t, r.Process, exit.LockLost, fmt.Sprintf(`lost "a" while sh (%d) was running, after bash`, r.worker))
+	expectExit(t, r.Process, exit.LockLost, "make the command stop that process")
 }
 
 func TestOnlyStopSignalsPreventSuccess(t *testing.T) {

@@ -48,6 +48,11 @@ func (req *lockRequest) withinPeriod(d time.Duration) time.Duration {
 	return min(d, time.Until(req.giveUpAt))
 }
 
+// isStandby reports whether req waits for the outcome of a job's run on another host.
+func (req *lockRequest) isStandby() bool {
+	return (req.retryFailed || req.schedule != "") && !req.tryOnly
+}
+
 // standbyConnectTime returns the time for which a standby tries to open its session.
 func (req *lockRequest) standbyConnectTime() time.Duration {
 	return req.withinPeriod(cmp.Or(req.maxWait, req.minHold, time.Until(req.giveUpAt)))
@@ -67,7 +72,7 @@ func (c *runner) limitError(ctx context.Context, req *lockRequest, cl *client.Cl
 		return c.notAcquired(req, cause)
 	}
 	if req.schedule != "" && !req.tryOnly {
-		return jobError(req, diagnose.StandbyCutOff)
+		return withOutage(jobError(req, diagnose.StandbyCutOff), err)
 	}
-	return diagnose.NoResult.Wrap(apitypes.QuoteList(req.names), nil)
+	return withOutage(diagnose.NoResult.Wrap(apitypes.QuoteList(req.names), nil), err)
 }

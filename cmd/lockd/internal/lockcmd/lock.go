@@ -219,8 +219,11 @@ func (c *runner) withSession(
 		cfg.Grace = req.grace
 		cfg.Program = req.programName()
 		cfg.TracerProvider, cfg.MeterProvider = c.tracing.TracerProvider, c.tracing.MeterProvider
-		if c.isUnattendedJob(req) {
+		switch {
+		case c.isUnattendedJob(req):
 			cfg.OnUnreachable = reportLongOutage(cfg.OnUnreachable)
+		case req.isStandby() && terminal.IsTerminal(c.Stderr): // a standby does not stop at --timeout
+			cfg.OnUnreachable = c.PrintOutage
 		}
 	})
 	if err != nil {
@@ -234,7 +237,7 @@ func (c *runner) withSession(
 	switch {
 	case req.isService && !req.hasLimit():
 		s, err = c.awaitSession(ctx, sigs, cl)
-	case (req.retryFailed || req.schedule != "") && !req.tryOnly:
+	case req.isStandby():
 		s, err = openSession(ctx, sigs, cl, max(req.standbyConnectTime(), c.Timeout()))
 		req.waited = time.Since(c.startedAt)
 	default:
@@ -262,7 +265,7 @@ func openSession(
 	cancel()
 	stopWaiting()
 	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
-		return nil, sigErr
+		return nil, withOutage(sigErr, err)
 	}
 	return s, err
 }
@@ -277,7 +280,8 @@ func (c *runner) acquire(
 	waitCtx, stopWaiting := sigs.Context(ctx)
 	reqCtx, cancel := c.withLimit(waitCtx, req)
 	c.wasQueued = false
-	err := c.requestLock(reqCtx, req, s, send)
+	sendErr := c.requestLock(reqCtx, req, s, send)
+	err := sendErr
 	timedOut := errors.Is(context.Cause(reqCtx), errLimit)
 	switch _, isDeadlock := errors.AsType[*exit.Error](err); {
 	case err == nil, isDeadlock:
@@ -289,7 +293,7 @@ func (c *runner) acquire(
 	cancel()
 	stopWaiting()
 	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
-		return sigErr
+		return withOutage(sigErr, sendErr)
 	}
 	return err
 }
@@ -316,7 +320,7 @@ func (c *runner) notAcquired(req *lockRequest, cause error) error {
 	case errors.Is(cause, client.ErrSkipped):
 		return c.skippedError(req)
 	case errors.Is(cause, client.ErrMissed), req.schedule != "":
-		return missedError(req, cause)
+		return c.missedError(req, cause)
 	case c.Quiet:
 		return &exit.Error{Code: req.conflictExitCode} // no message, because cron emails any output
 	}
@@ -457,8 +461,24 @@ func (c *runner) superviseCommand(
 			Err:      fmt.Errorf("lost leadership of %q: %w", req.names[0], result.LossErr),
 		}
 	}
-	err = fmt.Errorf("lost %s while %s was running: %w", apitypes.QuoteList(req.names), req.argv[0], result.LossErr)
-	return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
+	return c.lostCommandError(req, result)
+}
+
+// lostCommandError returns the error for a lock that was lost under a command or its descendants.
+func (c *runner) lostCommandError(req *lockRequest, r supervise.Result) error {
+	when, hint := req.argv[0]+" was running", ""
+	if r.Leftovers != "" {
+		when = fmt.Sprintf("%s was running, after %s had exited with %d", r.Leftovers, req.argv[0], r.Code)
+		hint = "make the command stop that process before it exits"
+		if r.Code == 0 && !c.Flags.Bool("until-last") {
+			hint += "; to leave a service running, start it with setsid"
+		}
+	}
+	if _, isStuck := errors.AsType[supervise.StuckError](r.LossErr); !isStuck {
+		hint = "" // the process has not caused the loss
+	}
+	err := fmt.Errorf("lost %s while %s: %w", apitypes.QuoteList(req.names), when, r.LossErr)
+	return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err, Hint: hint}
 }
 
 // reportPreviousBreak prints a notice if the hold before a grant was broken.

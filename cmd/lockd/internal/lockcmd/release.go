@@ -38,7 +38,7 @@ func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock, s
 	case err == nil:
 	case req.schedule != "" && c.succeeded:
 		c.Verbosef("%v", err)
-		return jobError(req, diagnose.SuccessNotRecorded)
+		return withOutage(jobError(req, diagnose.SuccessNotRecorded), err)
 	case !lost && !errors.Is(err, client.ErrLockLost):
 		consequence := ""
 		if req.retryFailed && c.succeeded {

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/urfave/cli/v2"
 
@@ -16,9 +18,9 @@ import (
 const (
 	// zoneVariable is the variable with which a crontab sets the time zone of its lines.
 	zoneVariable = "CRON_TZ"
-	// maxExitMargin limits the time that lockd reserves for exiting before its period ends. A
-	// scheduler may skip or delay the next start while this process is still running.
-	maxExitMargin = 15 * time.Second
+	// maxExitMargin limits the time before the end of a period at which the cluster ends a standby's
+	// wait. A scheduler may skip or delay the next start while this process is still running.
+	maxExitMargin = 2 * time.Second
 )
 
 // scheduleFlags returns the flags for a job that should succeed once in each period.
@@ -27,7 +29,8 @@ func scheduleFlags() []cli.Flag {
 		&cli.StringFlag{
 			Name: "every",
 			Usage: "Succeed once in each period of `SCHEDULE`, on any host: a cron expression and its time zone " +
-				"in quotes, or a duration of up to 1h. The default zone is $" + zoneVariable,
+				"in quotes, or a duration of up to 1h. If $" + zoneVariable +
+				" is set, it is the default zone and the only valid one",
 		},
 		&cli.IntFlag{
 			Name:        "attempts",
@@ -104,9 +107,9 @@ func (c *runner) selectPeriod(req *lockRequest) error {
 		return c.UsageErrorf("--every: invalid schedule %q: it has no scheduled times around the current date", text)
 	}
 	req.schedule = text
-	// The margin is smaller than the cluster's, so that its reply with the cause arrives first.
 	end := time.UnixMilli(int64(period.End))
-	req.giveUpAt = end.Add(-min(end.Sub(c.invokedAt)/20, maxExitMargin))
+	margin := min(end.Sub(c.invokedAt)/10, maxExitMargin)
+	req.giveUpAt = end.Add(-margin / 2) // the first half is for the cluster's reply, which has the cause
 	return nil
 }
 
@@ -115,6 +118,10 @@ func (c *runner) selectPeriod(req *lockRequest) error {
 func parseSchedule(value string) (*schedule.Schedule, string, error) {
 	s, err := schedule.Parse(value)
 	zone := strings.TrimSpace(os.Getenv(zoneVariable))
+	if zone != "" && err == nil && s.HasZone() && !namesZone(value, zone) {
+		return nil, "", fmt.Errorf("%q names another time zone than $%s (%s), so cron and lockd would "+
+			"disagree about the times; remove the zone from the schedule", value, zoneVariable, zone)
+	}
 	if zone == "" || !errors.Is(err, schedule.ErrNoZone) {
 		return s, value, err
 	}
@@ -124,4 +131,10 @@ func parseSchedule(value string) (*schedule.Schedule, string, error) {
 		return nil, "", fmt.Errorf("%w (the zone is from $%s)", err, zoneVariable)
 	}
 	return s, text, nil
+}
+
+// namesZone reports whether a schedule contains zone as a field, or in a prefix such as CRON_TZ=.
+func namesZone(value, zone string) bool {
+	words := strings.FieldsFunc(value, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`="'`, r) })
+	return slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(word, zone) })
 }

@@ -158,6 +158,38 @@ func TestOutageEndsWithPeriodOrWait(t *testing.T) {
 	expectExit(t, p, exit.Unavailable, "lockd status")
 }
 
+func TestEndOfQueuedWaitNamesOutage(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	node := clitest.StartCluster(t, 1)
+	endpoint := node.Addresses(0).Client
+	c := clitest.NewClient(t, endpoint)
+	expectExit(t, clitest.NewProcess(t, endpoint, "lease", "acquire", "a").Start(), 0, "leased")
+	signaled := startRun(t, endpoint, "-q", "true")
+	limited := startRun(t, endpoint, "-q --wait 5s", "true")
+	plain := startShell(t, endpoint, "lock a -q --wait 5s", "true")
+	waitForQueue(t, c, 3)
+	if err := c.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	node.Stop(0)
+	expectExit(t, limited, exit.Unavailable, "refused")
+	expectExit(t, plain, exit.Unavailable, "refused")
+	signaled.Signal(syscall.SIGTERM)
+	expectExit(t, signaled, exit.SignalBase+int(syscall.SIGTERM), "refused")
+}
+
+func TestRetryDelayIsNamed(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	for range 4 { // each failure doubles the delay
+		expectExit(t, startRun(t, endpoint, "--try", "exit 3"), 3, "has failed")
+	}
+	expectExit(t, startRun(t, endpoint, "-q --wait 100ms", "true"), exit.NotAcquired, "during the retry delay")
+	expectExit(t, startRun(t, endpoint, "-q --wait 100ms --attempts 4", "true"), exit.NotAcquired, "jobs forget a")
+}
+
 func TestSuccessIsReportedInNewSession(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
@@ -210,13 +242,15 @@ func TestZoneDefaultsToEnvironment(t *testing.T) {
 	t.Setenv("CRON_TZ", "Asia/Tokyo")
 	for _, test := range []struct{ every, want string }{
 		{local, local + " Asia/Tokyo"},
-		{distantSchedule(), distantSchedule()},
+		{local + " Asia/Tokyo", local + " Asia/Tokyo"},
+		{"CRON_TZ='Asia/Tokyo' " + local, "CRON_TZ='Asia/Tokyo' " + local},
 	} {
 		clitest.Run(t, endpoint, "lock", "a", "--every", test.every, "--try", "--", "false")
 		if job := onlyJob(t, c); job.Schedule != test.want {
 			t.Errorf("%q: got the schedule %q, want %q", test.every, job.Schedule, test.want)
 		}
 	}
+	expectExit(t, startRun(t, endpoint, "--try", "true"), exit.Usage, "another time zone than $CRON_TZ")
 	t.Setenv("CRON_TZ", "Mars/Olympus")
 	expectExit(t, startShell(t, endpoint, "lock a --every @daily", "true"), exit.Usage, "$CRON_TZ")
 }

@@ -97,3 +97,14 @@ func TestLockProgressOnTerminal(t *testing.T) {
 	}
 	p.Signal(syscall.SIGTERM)
 }
+
+func TestStandbyReportsOutageOnTerminal(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	_, master, screen := clitest.StartOnTerminal(t, clitest.ClosedAddress(t),
+		`exec "$0" lock a --timeout 1h --every '`+distantSchedule()+`' -- true`)
+	clitest.WaitForLine(t, screen, "connection refused")
+	fmt.Fprint(master, "\x03")
+	clitest.WaitForLine(t, screen, "a signal ended the wait")
+	clitest.WaitForLine(t, screen, "connection refused")
+}

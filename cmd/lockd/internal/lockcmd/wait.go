@@ -2,7 +2,9 @@ package lockcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -65,6 +67,17 @@ func reportLongOutage(report func(time.Duration, error)) func(time.Duration, err
 			once.Do(func() { report(elapsed, err) })
 		}
 	}
+}
+
+// withOutage adds a line with the cause of an outage to err, if requestErr reports one.
+func withOutage(err, requestErr error) error {
+	e, ok := errors.AsType[*client.Error](requestErr)
+	if !ok || !errors.Is(e, client.ErrUnavailable) {
+		return err
+	}
+	text := e.Err.Error()
+	start := max(strings.Index(text, client.ErrUnavailable.Error()), 0) // omits why the context ended
+	return fmt.Errorf("%w\n%s", err, text[start:])
 }
 
 // endWaitReport stops the report that handleQueued started, if any.

@@ -17,6 +17,7 @@ type leftovers struct {
 	stepTimer <-chan time.Time   // fires when the next step is due
 
 	awaited     proctree.Event // the latest event that lists the awaited processes
+	beforeStop  string         // the awaited processes, as of the last event before a stop
 	namedPID    int            // the process in the latest message
 	reportTimer <-chan time.Time
 	reportDelay time.Duration // doubles, so that a series of processes causes few messages
@@ -85,6 +86,9 @@ func (s *Supervisor) escalateStop() {
 func (s *Supervisor) noteAwaited(e proctree.Event) {
 	l := &s.leftovers
 	l.awaited = e
+	if s.stopCause == nil {
+		l.beforeStop = describe(e)
+	}
 	if l.reportTimer == nil && e.PID != l.namedPID {
 		l.reportDelay = max(2*l.reportDelay, quietWait)
 		l.reportTimer = time.After(l.reportDelay)

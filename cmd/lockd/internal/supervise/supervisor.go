@@ -103,6 +103,8 @@ type Result struct {
 	LossErr error // non-nil if the lock was lost or about to be lost
 	// Signaled reports whether a signal asked the command or its remaining work to terminate.
 	Signaled bool
+	// Leftovers names the descendants that were running at the loss, if the command had exited.
+	Leftovers string
 }
 
 // Succeeded reports whether the command has completed its work. Many programs exit with 0 when a
@@ -195,7 +197,11 @@ func (s *Supervisor) finalResult() Result {
 		s.recordSignal(<-s.Signals.C)
 	}
 	wasWorkStopped := s.result.Code == 0 && s.leftovers.step >= proctree.AwaitCleanup
-	return Result{Code: s.result.Code, LossErr: s.stopCause, Signaled: s.terminating || s.interrupted || wasWorkStopped}
+	r := Result{Code: s.result.Code, LossErr: s.stopCause, Signaled: s.terminating || s.interrupted || wasWorkStopped}
+	if r.LossErr != nil {
+		r.Leftovers = s.leftovers.beforeStop
+	}
+	return r
 }
 
 // enforceDeadline aborts the command if the lock is lost or about to be lost. Otherwise it extends
