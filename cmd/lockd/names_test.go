@@ -60,7 +60,8 @@ func TestPrefixFlagWorksInEveryListing(t *testing.T) {
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, name := range []string{"jobs/a", "other"} {
-		clitest.Run(t, endpoint, "lock", name, "--try", "--at-least", "1h", "--expect-every", "2h", "--", "true")
+		clitest.Run(t, endpoint, "lock", name, "--expect-every", "2h", "--", "true")
+		clitest.Run(t, endpoint, "lease", "acquire", name)
 	}
 	for _, name := range []string{"ls", "jobs", "history"} {
 		stdout, stderr, code := runAgainst(t, endpoint, name, "--prefix", "jobs/")

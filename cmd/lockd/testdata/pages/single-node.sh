@@ -79,7 +79,7 @@ grep -x export "$out"
 run {{http-api: /v1/history}}
 grep jobs/nightly "$out"
 
-run {{monitoring: --expect-every}}
+run {{monitoring: --every}}
 grep '^jobs/report  *succeeded' "$out"
 run {{monitoring: forget jobs/report}}
 run {{monitoring: unmonitored}}
