@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/urfave/cli/v2"
 
@@ -135,6 +134,6 @@ func parseSchedule(value string) (*schedule.Schedule, string, error) {
 
 // namesZone reports whether a schedule contains zone as a field, or in a prefix such as CRON_TZ=.
 func namesZone(value, zone string) bool {
-	words := strings.FieldsFunc(value, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`="'`, r) })
+	words := strings.Fields(strings.NewReplacer("=", " ", `"`, " ", "'", " ").Replace(value))
 	return slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(word, zone) })
 }
