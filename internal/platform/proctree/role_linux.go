@@ -75,7 +75,7 @@ func (g *guardian) assignRoles(all []process) map[int]role {
 		switch {
 		case slices.Contains(p.files(), self.path(successorMark)):
 			roles[p.pid] = successor
-		case p.session != self.session, !g.drain.isHangupInherited && p.usesNohup(self):
+		case p.session != self.session, g.usesNohup(p, self):
 			roles[p.pid] = daemon
 		}
 	}
@@ -98,10 +98,12 @@ func (g *guardian) assignRoles(all []process) map[int]role {
 	return roles
 }
 
-// usesNohup reports whether p, unlike its guardian, was started with nohup(1).
-func (p process) usesNohup(guardian process) bool {
-	return (p.ignores(syscall.SIGHUP) && !guardian.ignores(syscall.SIGHUP)) ||
-		(p.namesNohup() && !guardian.namesNohup())
+// usesNohup reports whether p, unlike the command, was started with nohup(1).
+func (g *guardian) usesNohup(p, self process) bool {
+	if self.ignores(syscall.SIGHUP) { // so does every descendant
+		return p.namesNohup()
+	}
+	return !g.drain.isHangupInherited && (p.ignores(syscall.SIGHUP) || p.namesNohup())
 }
 
 // namesNohup reports whether the variable "_" refers to nohup(1). Bash and zsh set it to the

@@ -23,6 +23,9 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 		"LOCKD_ENDPOINTS=" + strings.Join(c.Endpoints(), ","),
 		fmt.Sprintf("LOCKD_TTL_MS=%d", req.ttl.Milliseconds()),
 	}
+	if _, ok := os.LookupEnv("_"); ok { // An inherited "nohup" would make the descendants look like daemons.
+		vars = append(vars, "_="+req.path)
+	}
 	vars = append(vars, previousHoldEnv(l)...)
 	if l.Slot() >= 0 {
 		vars = append(vars, fmt.Sprintf("LOCKD_SLOT=%d", l.Slot()))

@@ -33,7 +33,11 @@ func startLeftover(t *testing.T, endpoint, args, start, last string) leftoverRun
 	script := clitest.OpenPipe + "exec >/dev/null 2>&1\n" + start + "\n" +
 		`until [ -e "$GO.started" ]; do sleep 0.01; done; ` + last
 	r := leftoverRun{gate: pipetest.Mkfifo(t)}
+	args, isUnderNohup := strings.CutPrefix(args, "nohup ")
 	r.Process = clitest.NewProcess(t, endpoint, append(strings.Fields(args), "--", "bash", "-c", script)...)
+	if isUnderNohup {
+		r.Path, r.Args = "/usr/bin/env", append([]string{"env", "_=nohup", "nohup", r.Path}, r.Args[1:]...)
+	}
 	r.Env = append(r.Env, "GO="+r.gate, "WORKER="+gatedWorker)
 	r.lines = r.WithPipe()
 	r.Start()
@@ -111,6 +115,24 @@ func TestSuccessLeavesDaemons(t *testing.T) {
 			clitest.ExpectLine(t, r.lines, "finished")
 		})
 	}
+}
+
+// A CI agent that was started with nohup passes the ignored SIGHUP to lockd and to every process.
+func TestNohupOfLockdIsNotThatOfADaemon(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, _ := clitest.StartServerAndClient(t)
+	r := startLeftover(t, endpoint, "nohup lock a --at-most 20s", `nohup sh -c "$WORKER" &`, "exit 0")
+	if code := r.ExitCode(); code != 0 {
+		t.Fatalf("got exit code %d (want 0), stderr: %s", code, r.ErrBuf.String())
+	}
+	clitest.OpenGate(t, r.gate)
+	clitest.ExpectLine(t, r.lines, "finished")
+
+	r = startLeftover(t, endpoint, "nohup lock a", `sh -c "$WORKER" &`, "exit 0")
+	r.WaitForLog("holding the lock until these processes exit")
+	clitest.OpenGate(t, r.gate)
+	expectExit(t, r.Process, 0, "holding")
 }
 
 func TestNothingOutlivesUnsuccessfulCommand(t *testing.T) {

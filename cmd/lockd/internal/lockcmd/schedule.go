@@ -121,13 +121,17 @@ func parseSchedule(value string) (*schedule.Schedule, string, error) {
 		return nil, "", fmt.Errorf("%q names another time zone than $%s (%s), so cron and lockd would "+
 			"disagree about the times; remove the zone from the schedule", value, zoneVariable, zone)
 	}
-	if zone == "" || !errors.Is(err, schedule.ErrNoZone) {
+	lacksZone := errors.Is(err, schedule.ErrNoZone) || (err == nil && !s.HasZone())
+	if zone == "" || !lacksZone {
 		return s, value, err
 	}
 	text := value + " " + zone
 	s, err = schedule.Parse(text)
 	if err != nil {
 		return nil, "", fmt.Errorf("%w (the zone is from $%s)", err, zoneVariable)
+	}
+	if !s.HasZone() { // a duration
+		text = value
 	}
 	return s, text, nil
 }

@@ -242,6 +242,8 @@ func TestZoneDefaultsToEnvironment(t *testing.T) {
 	t.Setenv("CRON_TZ", "Asia/Tokyo")
 	for _, test := range []struct{ every, want string }{
 		{local, local + " Asia/Tokyo"},
+		{"@hourly", "@hourly Asia/Tokyo"},
+		{"1h", "1h"},
 		{local + " Asia/Tokyo", local + " Asia/Tokyo"},
 		{"CRON_TZ='Asia/Tokyo' " + local, "CRON_TZ='Asia/Tokyo' " + local},
 	} {
