@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -86,6 +87,7 @@ func (env *testEnv) loseHold(l *client.Lock) {
 	env.partition("a")
 	<-l.Context().Done()
 	time.Sleep(client.DefaultTTL)
+	synctest.Wait()
 	env.heal("a")
 }
 

@@ -56,9 +56,10 @@ type job struct {
 
 // jobSchedule is the part of a job that cluster version 9 adds.
 type jobSchedule struct {
-	schedule  string // see Options.Every
-	missed    uint64 // the end of the last period without a success that a success has followed
-	hasClaims bool   // a run has had a period
+	schedule          string // see Options.Every
+	missed            uint64 // the end of the last period without a success that a success has followed
+	hasClaims         bool   // a run has had a period
+	succeededInPeriod bool   // the last run that succeeded had a period
 }
 
 func (j *job) hasScheduleFields() bool { return j.jobSchedule != jobSchedule{} }
@@ -238,7 +239,7 @@ func (r *run) setLastRun(h *hold, result Result, endTime time.Duration, unixMill
 	}
 	if result.Outcome == locktypes.Succeeded {
 		j.hasRepeated = j.hasRepeated || j.succeededAt != 0
-		j.succeededAt = j.endedAt
+		j.succeededAt, j.succeededInPeriod = j.endedAt, h.details().claim.hasPeriod()
 		if j.schedule == "" {
 			j.countFrom = j.endedAt
 		}
@@ -315,11 +316,15 @@ func (j *job) size() int {
 }
 
 func (s *jobSchedule) appendSchedule(b []byte) []byte {
-	return session.AppendBool(binary.AppendUvarint(session.AppendBytes(b, s.schedule), s.missed), s.hasClaims)
+	b = binary.AppendUvarint(session.AppendBytes(b, s.schedule), s.missed)
+	return session.AppendBool(session.AppendBool(b, s.hasClaims), s.succeededInPeriod)
 }
 
 func readJobSchedule(c *session.Cursor) jobSchedule {
-	return jobSchedule{schedule: string(c.Bytes(locktypes.MaxScheduleLen)), missed: c.Uint64(), hasClaims: c.Bool()}
+	return jobSchedule{
+		schedule: string(c.Bytes(locktypes.MaxScheduleLen)), missed: c.Uint64(),
+		hasClaims: c.Bool(), succeededInPeriod: c.Bool(),
+	}
 }
 
 func (j *job) appendTo(b []byte) []byte {

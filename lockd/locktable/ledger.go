@@ -220,7 +220,7 @@ func (t *Table) importSuccess(name string, c *claim) {
 	if l, r := t.locks[name], t.runs.byName[name]; t.hasSucceeded(l) {
 		h := l.firstHolder()
 		end, took = h.details().workEnd.UnixMilli, h.details().workEnd.At-h.since
-	} else if r != nil && r.job != nil && (r.job.countsOnlyClaims() || r.job.token <= t.lastUnclaimedToken) {
+	} else if r != nil && r.job != nil && (r.job.succeededInPeriod || t.isOldExclusiveJob(r.job)) {
 		end = r.job.succeededAt
 		if r.job.result.Outcome == locktypes.Succeeded {
 			took = r.job.took
@@ -229,6 +229,11 @@ func (t *Table) importSuccess(name string, c *claim) {
 	if end != 0 && c.covers(end-min(milliseconds(took), end)) {
 		t.recordAttempt(name, c, locktypes.Succeeded)
 	}
+}
+
+// isOldExclusiveJob reports whether the last run of j predates claims, and may have been exclusive.
+func (t *Table) isOldExclusiveJob(j *job) bool {
+	return j.token <= t.lastUnclaimedToken && (j.isExclusive || j.interval == 0)
 }
 
 // importEarlySuccess completes the period of c if a run without a schedule has succeeded that began

@@ -136,6 +136,15 @@ func TestOnlyAReportedRunCompletesAScheduledJob(t *testing.T) {
 	fx.send(fx.daily(0), locktable.Granted)
 }
 
+func TestOtherWorkBeforeTheFirstRunIsNoSuccess(t *testing.T) {
+	for _, other := range []locktable.Acquire{exclusiveOn("job"), sharedOn("job")} {
+		fx := newJobFixture(t)
+		other.Options = &locktable.Options{ExpectEvery: day, UnixMilli: fx.now()}
+		fx.send(other, locktable.Granted).end(locktypes.Succeeded)
+		fx.send(fx.daily(0), locktable.Granted)
+	}
+}
+
 func TestRetryDelayGrows(t *testing.T) {
 	fx := newJobFixture(t)
 	run := fx.send(fx.daily(0), locktable.Granted)

@@ -26,8 +26,10 @@ func (r *replica) task(run job, opts ...cron.Option) job {
 
 // lasting returns a job that ignores its context, and returns result after the given time.
 func lasting(length time.Duration, result error) job {
-	return func(context.Context) error {
-		time.Sleep(length)
+	return func(ctx context.Context) error {
+		work, cancel := context.WithTimeout(context.WithoutCancel(ctx), length) // in the bubble's time
+		defer cancel()
+		<-work.Done()
 		return result
 	}
 }

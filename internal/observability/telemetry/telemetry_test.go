@@ -415,7 +415,7 @@ func TestMetricHasRoomForEveryJob(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const jobs = 2 * locktypes.MaxJobs // with and without an interval
+	const jobs = locktypes.MaxJobs + locktypes.MaxPrefixJobs
 	for i := range jobs {
 		gauge.Record(t.Context(), 1, metric.WithAttributes(attribute.Int("name", i)))
 	}

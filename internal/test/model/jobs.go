@@ -29,6 +29,8 @@ type job struct {
 	isExclusive bool          // shared holds are not runs
 	isOld       bool          // see copyRunToJob
 	hasPeriods  bool          // a request has had a period
+
+	succeededInPeriod bool // the last run that succeeded had a period
 }
 
 // countsOnlyClaims reports whether the job's runs can be told from other work under its lock.
@@ -124,7 +126,7 @@ func (m *Model) endWork(h *hold, name string, outcome locktypes.Outcome) {
 	if j := m.jobs[name]; j != nil && m.isRun(j, h, outcome) {
 		j.Token, j.Outcome, j.took, j.isOld = h.token, outcome, h.took, false
 		if outcome == locktypes.Succeeded {
-			j.LastSuccess = h.releasedAt
+			j.LastSuccess, j.succeededInPeriod = h.releasedAt, h.claim.hasPeriod()
 		}
 	}
 	if outcome != locktypes.Succeeded || h.mode != locktable.Exclusive || (!h.claim.isRun && !m.predatesClaims(h)) {

@@ -199,7 +199,8 @@ func (m *Model) importSuccess(name string, c claim) {
 	switch h := m.retainedSuccess(name); {
 	case h != nil:
 		end, took = h.releasedAt, h.took
-	case j == nil || j.isOld || (!j.countsOnlyClaims() && j.Token > m.lastOldToken):
+	case j == nil || j.isOld:
+	case !j.succeededInPeriod && (j.Token > m.lastOldToken || (j.Interval != 0 && !j.isExclusive)):
 	case j.Outcome == locktypes.Succeeded:
 		end, took = j.LastSuccess, j.took
 	default:
