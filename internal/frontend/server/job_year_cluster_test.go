@@ -136,9 +136,10 @@ func (y *year) apply(cmd locktable.Command) locktable.Reply {
 	if err != nil || applied.Reply.Code == locktable.Invalid {
 		y.t.Fatalf("%+v: got %v and the error %v", cmd, applied.Reply.Code, err)
 	}
-	for _, e := range applied.Effects {
+	// A host must see a grant before the other events of this instant, which the table applies later.
+	for _, e := range slices.Backward(applied.Effects) {
 		if h := y.hosts[e.Session.Index]; e.Kind == locktable.WaitEnded && h != nil {
-			y.after(0, func() { h.handle(e.Session, e.Reply) })
+			y.events = append(y.events, yearEvent{y.now, func() { h.handle(e.Session, e.Reply) }})
 		}
 	}
 	return applied.Reply
