@@ -70,7 +70,7 @@ func (y *year) run() {
 			}
 		}
 	}
-	y.scrape()
+	y.keepScraping()
 	for y.now.Before(yearEnd) {
 		next, up := y.events[len(y.events)-1], later(y.now, y.downUntil)
 		work := y.table.Work()
@@ -89,6 +89,12 @@ func (y *year) run() {
 	}
 }
 
+// keepScraping samples the alerts far less often than Prometheus does, to save time.
+func (y *year) keepScraping() {
+	y.scrape()
+	y.after(30*time.Minute, func() { y.whenUp(y.keepScraping) })
+}
+
 func (y *year) scrape() {
 	for _, job := range y.jobs {
 		for d := range y.table.JobsFrom(job.name) {
@@ -98,11 +104,13 @@ func (y *year) scrape() {
 			break
 		}
 	}
-	y.after(30*time.Minute, func() { y.whenUp(y.scrape) })
 }
 
 // loseLeader stops the cluster for an election or an outage. The next leader loads the stored records.
 func (y *year) loseLeader() {
+	if y.now.After(y.downUntil) {
+		y.scrape() // An alert between two outages could otherwise fall between two samples.
+	}
 	length, kind := time.Second, "leader change"
 	if y.chance(0.5) {
 		length, kind = y.within(time.Minute, 30*time.Hour)>>y.rand.IntN(8), "outage"
