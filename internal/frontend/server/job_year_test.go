@@ -68,6 +68,7 @@ func (y *year) addJob(expression, zoneName string, attempts uint32, isScheduled 
 	y.jobs = append(y.jobs, job)
 	const step = 15 * time.Minute
 	var highest time.Time
+	var calls []time.Time
 	for at := yearStart.AddDate(0, 0, -30); at.Before(yearEnd.AddDate(0, 0, 30)); at = at.Add(step) {
 		_, offset := at.In(zone).Zone()
 		reading := at.Add(time.Duration(offset) * time.Second)
@@ -83,8 +84,11 @@ func (y *year) addJob(expression, zoneName string, attempts uint32, isScheduled 
 			job.periods = append(job.periods, &yearPeriod{start: at})
 		}
 		if (isFirst || isScheduled(reading)) && at.After(yearStart) && at.Before(yearEnd) {
-			job.scheduleHosts(at) // also at the second occurrence of a time
+			calls = append(calls, at) // also at the second occurrence of a time
 		}
+	}
+	for _, at := range calls {
+		job.scheduleHosts(at)
 	}
 }
 
