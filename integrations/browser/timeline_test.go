@@ -22,7 +22,7 @@ func TestTimeline(t *testing.T) {
 			"outcome": "interrupted", "retained": false, "candidate": false,
 		})
 		maps.Copy(first(history["failed_waits"]), object{
-			"began_ms": at(15).UnixMilli(), "ended_ms": at(17).UnixMilli(), "candidate": false,
+			"began_ms": at(15).UnixMilli(), "ended_ms": at(17).UnixMilli(), "candidate": false, "standby": false,
 		})
 		maps.Copy(first(history["summaries"]), object{"from": at(80), "to": at(95)})
 		maps.Copy(first(history["wait_summaries"]), object{"from": at(85), "to": at(90)})
