@@ -10,25 +10,16 @@
 // In package.json, bundlers select dist/esm with the "module" or "default" condition. Node.js
 // selects dist/*.js with "node-addons" or "module-sync"; "node" would also match bundlers.
 
-import { execFileSync } from "node:child_process";
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { execSync } from "node:child_process";
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { delimiter, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 
 const ENTRY_POINTS = ["index", "guard", "testing"];
 const MODULE_URL = 'require("node:url").pathToFileURL(__filename).href';
 
-// The tsc command is an ES module without a file extension, which Node.js 20.5 cannot run.
-const tsc = (process.env.PATH ?? "")
-  .split(delimiter)
-  .map((directory) => resolve(directory, "../typescript/lib/tsc.js"))
-  .find(existsSync);
-if (!tsc) throw new Error("TypeScript is not on the PATH (use npm run build)");
-
-process.chdir(fileURLToPath(new URL(".", import.meta.url)));
+process.chdir(import.meta.dirname);
 rmSync("dist", { recursive: true, force: true });
-execFileSync(process.execPath, [tsc, "-p", "tsconfig.dist.json"], { stdio: "inherit" });
+execSync("tsc -p tsconfig.dist.json", { stdio: "inherit" });
 
 // The nearest package.json determines the module format that tsc emits, so tsc compiles a copy.
 cpSync("src", "dist/src", { recursive: true });
@@ -37,7 +28,7 @@ for (const name of readdirSync("dist/src", { recursive: true }).filter((name) =>
   writeFileSync(file, readFileSync(file, "utf8").replaceAll("import.meta.url", MODULE_URL));
 }
 writeFileSync("dist/src/package.json", '{ "type": "commonjs" }\n');
-execFileSync(process.execPath, [tsc, "-p", "tsconfig.cjs.json"], { stdio: "inherit" });
+execSync("tsc -p tsconfig.cjs.json", { stdio: "inherit" });
 cpSync("dist/src/package.json", "dist/cjs/package.json");
 rmSync("dist/src", { recursive: true });
 

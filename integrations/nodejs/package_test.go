@@ -65,10 +65,6 @@ func TestPackage(t *testing.T) {
 func testNode(t *testing.T, p project) {
 	p.runSilently(t, "node", "mixed.mjs")
 	p.runSilently(t, "node", "traced.mjs")
-	// This flag restores the behavior of Node.js 20.5, which cannot require an ES module.
-	if flag := "--no-experimental-require-module"; strings.Contains(p.run(t, "node", "--help"), flag) {
-		p.runSilently(t, "node", flag, "mixed.mjs")
-	}
 }
 
 func testJest(t *testing.T, p project) {

@@ -265,11 +265,11 @@ test_npm() {
 	echo '{}' >package.json
 	npm_config_audit=false npm_config_fund=false npm_config_prefer_offline=true "$@"
 	rm -rf source
-	code_block client/typescript/README.md ts | tee main.cts >main.mts # both module systems
+	code_block client/typescript/README.md ts | tee main.ts main.cts >main.mts # both module systems
 	cp "$remote/examples/quickstart/main.ts" typed.mts
 	"$tools/.bin/tsc" --strict --target es2022 --module nodenext --types node --typeRoots "$tools/@types" \
 		main.{mts,cts} typed.mts
-	isolated job.sh 'node '{main.mjs,typed.mjs,main.cjs}
+	isolated job.sh 'node '{main.ts,main.mjs,typed.mjs,main.cjs}
 }
 step_npm_git() { test_npm npm install "git+file://$remote"; }
 step_npm_path() {

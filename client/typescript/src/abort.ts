@@ -1,4 +1,3 @@
-import "./realm.js";
 import { startTimer, stopTimer } from "./real-time.js";
 
 /** The maximum delay that setTimeout supports. It fires immediately for longer delays. */
@@ -148,23 +147,6 @@ export class Scope implements Disposable {
   }
 }
 
-export interface Deferred<T> {
-  promise: Promise<T>;
-  resolve(value: T): void;
-  reject(reason: unknown): void;
-}
-
-/** Equivalent to Promise.withResolvers, which Node.js 20 lacks. */
-export function deferred<T = void>(): Deferred<T> {
-  let resolve: (value: T) => void = ignore;
-  let reject: (reason: unknown) => void = ignore;
-  const promise = new Promise<T>((onValue, onError) => {
-    resolve = onValue;
-    reject = onError;
-  });
-  return { promise, resolve, reject };
-}
-
 /** Waits for the promise, or rejects when the signal aborts. The underlying work continues. */
 export function abortable<T>(promise: Promise<T>, signal: Signal | undefined): Promise<T> {
   return new Promise((resolve, reject) => {
@@ -184,7 +166,7 @@ export function abortable<T>(promise: Promise<T>, signal: Signal | undefined): P
 
 /** Sleeps for the delay, or until `wake` settles. It rejects when the signal aborts. */
 export async function sleep(delay: number, signal: Signal | undefined, wake?: Promise<unknown>): Promise<void> {
-  const done = deferred<unknown>();
+  const done = Promise.withResolvers<unknown>();
   using timer = new Scope();
   timer.after(delay, () => done.resolve(undefined));
   wake?.then(done.resolve, done.resolve);

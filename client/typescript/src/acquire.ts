@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { type Deferred, deferred, ignore, onAnyAbort, type Scope, type Signal } from "./abort.js";
+import { ignore, onAnyAbort, type Scope, type Signal } from "./abort.js";
 import type { Attempt, CallTimeout, Context } from "./context.js";
 import { inheritedDeadlines } from "./deadlines.js";
 import type { Duration } from "./duration.js";
@@ -314,7 +314,7 @@ export class Acquisition {
 
   /** Returns a function that is like `abortable`, but resolves to undefined at a call of `#wake`. */
   #interruptible<T>(granted: Promise<T>, scope: Scope): () => Promise<T | undefined> {
-    let waiting: Deferred<T | undefined> | undefined;
+    let waiting: PromiseWithResolvers<T | undefined> | undefined;
     let isSettled = false;
     scope.listen(() => waiting?.reject(scope.reason));
     granted.then(
@@ -330,7 +330,7 @@ export class Acquisition {
     this.#wake = () => waiting?.resolve(undefined);
     return () => {
       scope.throwIfAborted();
-      waiting = deferred();
+      waiting = Promise.withResolvers();
       return isSettled ? granted : waiting.promise;
     };
   }

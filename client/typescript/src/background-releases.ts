@@ -1,4 +1,4 @@
-import { abortable, deferred, ignore, onAnyAbort, Scope, type Signal } from "./abort.js";
+import { abortable, ignore, onAnyAbort, Scope, type Signal } from "./abort.js";
 import type { Clock } from "./clock.js";
 import { BlockDeadline } from "./deadlines.js";
 
@@ -44,7 +44,7 @@ export class BackgroundReleases {
     deadlines: readonly Signal[],
     onError: (error: unknown) => void,
   ): Promise<void> {
-    const { promise, resolve, reject } = deferred();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
     const timer = new Scope();
     const abandon = (): void => {
       if (timer.aborted) return;

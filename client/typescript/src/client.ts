@@ -67,8 +67,8 @@ export interface GetOptions extends CallOptions {
  * has two sources of delay itself:
  *
  * - Node.js writes warnings synchronously, so a full pipe on standard error delays abort listeners
- *   during an outage. To prevent this, pass --disable-warning=LockdWarning (--no-warnings before
- *   Node.js 20.11). Listeners for the "warning" event still run.
+ *   during an outage. To prevent this, pass --disable-warning=LockdWarning. Listeners for the
+ *   "warning" event still run.
  * - Node.js parses certificates for each new client, each run of `runOnce` and each change of the
  *   files. That can take a second for an encrypted key or a large CA bundle.
  *
@@ -311,7 +311,7 @@ export class Client implements AsyncDisposable {
   /** Yields the active locks whose names start with the prefix, sorted by name. */
   async *list(prefix = "", options?: CallOptions, ...extra: never[]): AsyncGenerator<LockSummary, void> {
     const { signal } = checkOptions(signatures.LIST, options, extra);
-    for (let after = "", more = true; more; ) {
+    for (let after = "", more = true; more;) {
       const { fields } = await this.#context.request(Type.List, [false, checkPrefix(prefix), after, PAGE_SIZE], signal);
       more = fields.boolean(4);
       after = fields.string(6);

@@ -1,4 +1,4 @@
-import { abortable, deferred, ignore, Scope, type Signal } from "./abort.js";
+import { abortable, ignore, Scope, type Signal } from "./abort.js";
 import type { Clock } from "./clock.js";
 import { hasCode, messageOf } from "./errors.js";
 import { IdMap } from "./id-map.js";
@@ -93,7 +93,7 @@ export class Commands {
     const seq = typeof next === "number" ? next : await next;
     const attempts: Attempts = { effective: 0 };
     onSend?.();
-    const result = deferred<Fields>();
+    const result = Promise.withResolvers<Fields>();
     this.#waits.add(seq, { seq, name: names[0], finish: result.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {
       this.pacer.recordReply(seq);

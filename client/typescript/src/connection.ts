@@ -1,7 +1,7 @@
 import net from "node:net";
 import { performance } from "node:perf_hooks";
 import tls from "node:tls";
-import { type Deferred, deferred, sleep } from "./abort.js";
+import { sleep } from "./abort.js";
 import { parseEndpoint } from "./config.js";
 import { LockdError, messageOf, wireError } from "./errors.js";
 import { writeFromThread } from "./last-write.js";
@@ -48,7 +48,7 @@ export class Connection {
   #output: Encoder | undefined;
   #frames = 0;
   #hello: Value[] = [];
-  #flushed: Deferred<void> | undefined;
+  #flushed: PromiseWithResolvers<void> | undefined;
 
   /** `ip` is the address of the endpoint's host. The node's certificate must still match the host. */
   constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, ip?: string) {
@@ -108,7 +108,7 @@ export class Connection {
 
   /** Resolves when the operating system has accepted the frames of the current tick. */
   flushed(): Promise<void> | undefined {
-    if (this.#output) this.#flushed ??= deferred();
+    if (this.#output) this.#flushed ??= Promise.withResolvers<void>();
     return this.#flushed?.promise;
   }
 

@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { abortable, type Deferred, deferred, onAnyAbort, Scope, type Signal } from "./abort.js";
+import { abortable, onAnyAbort, Scope, type Signal } from "./abort.js";
 import { BackgroundReleases } from "./background-releases.js";
 import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
@@ -45,7 +45,7 @@ export class Context {
   readonly #closing = new Scope();
   #session: Session | undefined;
   #opening: Promise<void> | undefined;
-  readonly #awaitingSession = new Map<number, Deferred<void>>();
+  readonly #awaitingSession = new Map<number, PromiseWithResolvers<void>>();
   #lastPosition = 0;
   #lastOwner = 0;
 
@@ -72,7 +72,7 @@ export class Context {
     while (!this.#session?.check()) {
       signal.throwIfAborted();
       this.#opening ??= this.#open();
-      const opened = deferred();
+      const opened = Promise.withResolvers<void>();
       this.#awaitingSession.set(position, opened);
       try {
         await abortable(opened.promise, signal);

@@ -1,7 +1,4 @@
 // Passes the deadline of a block on to the calls that its function makes.
-//
-// Before Node.js 24, AsyncLocalStorage slows all promises from its first use. Only a block with the
-// option `deadline` uses it.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Scope, type Signal } from "./abort.js";

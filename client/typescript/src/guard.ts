@@ -1,8 +1,6 @@
 // The entry point lockd/guard: checks that let a resource reject clients that no longer hold its
 // lock. They interoperate with the guards for Go and Python. See docs/fencing.md.
 
-import "./realm.js";
-
 export { Gate } from "./guard/gate.js";
 export { Holders } from "./guard/holders.js";
 export { FLOOR_HEADER, type Handler, headers, type Middleware, TOKEN_HEADER } from "./guard/http.js";

@@ -1,8 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 /// <reference types="node" preserve="true" />
 
-import "./realm.js";
-
 export type { BreakOptions } from "./break.js";
 export { Client, type GetOptions, type ShutdownOptions } from "./client.js";
 export type { ClientOptions, SessionState } from "./config.js";

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { abortable, backoff, deferred, ignore, type Signal, sleep } from "./abort.js";
+import { abortable, backoff, ignore, type Signal, sleep } from "./abort.js";
 import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
@@ -339,7 +339,7 @@ export async function setLeaseValue(
 export function releaseLease(context: Context, ref: Ref, delay = 0, result?: Result, isLost = false): Promise<void> {
   const [, id, token] = ref;
   // The handles must have the promise before they end, because a listener may release them again.
-  const released = deferred();
+  const released = Promise.withResolvers<void>();
   const handles = context.leases.handles(token, id);
   for (const lease of handles) lease.handleRelease(released.promise, delay > 0);
   // Another process may have renewed the lease, so a release by reference is sent even after a loss.

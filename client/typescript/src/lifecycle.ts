@@ -1,4 +1,4 @@
-import { abortable, deferred, ignore, MAX_TIMER_DELAY, Scope, sleep } from "./abort.js";
+import { abortable, ignore, MAX_TIMER_DELAY, Scope, sleep } from "./abort.js";
 import type { Config } from "./config.js";
 import { LockdError } from "./errors.js";
 import { onExit } from "./exit.js";
@@ -39,7 +39,7 @@ export class Lifecycle {
   readonly #timeout: number;
   /** The locks whose blocks have called `close` or `shutdown`, which must not wait for them. */
   readonly #callers = new Set<OpenLock>();
-  readonly #closed = deferred();
+  readonly #closed = Promise.withResolvers<void>();
   #phase: number = Phase.Open;
   #session: Session | undefined;
   #onExit: Disposable | undefined;
@@ -190,7 +190,7 @@ export class Lifecycle {
 
   async #finishBackground(): Promise<void> {
     while (this.#background > 0) {
-      const idle = deferred();
+      const idle = Promise.withResolvers<void>();
       this.#onIdle = idle.resolve;
       await idle.promise;
     }

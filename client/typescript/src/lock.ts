@@ -1,4 +1,4 @@
-import { deferred, ignore, onAnyAbort, type Signal, sleep } from "./abort.js";
+import { ignore, onAnyAbort, type Signal, sleep } from "./abort.js";
 import { runAsBlock } from "./callers.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
@@ -302,7 +302,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   async handOver(to?: Waiter, options?: HandOverOptions, ...extra: never[]): Promise<void> {
     const { signal, timeout = DEFAULT_HANDOVER_TIMEOUT } = checkOptions(HAND_OVER, options, extra);
     // The successor's event can arrive before the response to the nomination.
-    const ready = deferred();
+    const ready = Promise.withResolvers<void>();
     this.#onSuccessorReady ??= new Set();
     this.#onSuccessorReady.add(ready.resolve);
     try {

@@ -1,4 +1,3 @@
-import { type Deferred, deferred } from "./abort.js";
 import { callingBlocks, surroundingBlocks } from "./callers.js";
 import { IdMap } from "./id-map.js";
 import { type Link, List } from "./list.js";
@@ -43,7 +42,7 @@ export class OpenLocks {
   readonly #links = new IdMap<Link<OpenLock>>();
   /** The number of running blocks under each name. */
   readonly #blocks = new Map<string, number>();
-  #changed: Deferred<void> | undefined;
+  #changed: PromiseWithResolvers<void> | undefined;
 
   /** Counts the start of a block (1) or its end (-1), so that most requests need no stack trace. */
   countBlock(names: readonly string[], change: 1 | -1): void {
@@ -98,7 +97,7 @@ export class OpenLocks {
   /** Resolves when no lock matches, and the callers of finished releases have resumed. */
   async untilNone(filter: Filter): Promise<void> {
     while (this.some(filter)) {
-      this.#changed ??= deferred();
+      this.#changed ??= Promise.withResolvers<void>();
       await this.#changed.promise;
       await afterMicrotasks();
     }

@@ -1,4 +1,4 @@
-import { deferred, onAbort, Scope, type Signal } from "./abort.js";
+import { onAbort, Scope, type Signal } from "./abort.js";
 import { Backlog } from "./backlog.js";
 import type { Clock } from "./clock.js";
 import { LockdError } from "./errors.js";
@@ -46,7 +46,7 @@ export class Pacer {
   next(signal: Signal): number | Promise<number> {
     signal.throwIfAborted();
     if (!this.#window.isFull) return this.#window.next();
-    const result = deferred<number>();
+    const result = Promise.withResolvers<number>();
     const link = this.#urgent.push((seq) => {
       listener[Symbol.dispose]();
       result.resolve(seq);
@@ -70,7 +70,7 @@ export class Pacer {
   }
 
   #waitInBacklog(names: readonly string[], since: number, deadline: number, signal: Signal): Promise<number> {
-    const result = deferred<number>();
+    const result = Promise.withResolvers<number>();
     const scope = new Scope(signal);
     const admit = (seq: number): void => {
       scope[Symbol.dispose]();

@@ -1,6 +1,6 @@
 import dns from "node:dns";
 import { isIP, type LookupFunction } from "node:net";
-import { deferred, sleep } from "./abort.js";
+import { sleep } from "./abort.js";
 import { startTimer, stopTimer } from "./real-time.js";
 
 /** The time, in milliseconds, after which a lookup fails. */
@@ -34,7 +34,7 @@ export class Resolver {
   }
 
   async #lookUp(host: string, lookup: LookupFunction): Promise<string[]> {
-    const { promise, resolve, reject } = deferred<string[]>();
+    const { promise, resolve, reject } = Promise.withResolvers<string[]>();
     const timer = startTimer(() => reject(new Error("the name lookup timed out")), LOOKUP_TIMEOUT).unref();
     try {
       lookup(host, { all: true, hints: HINTS }, (error, found) => {

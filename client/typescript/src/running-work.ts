@@ -1,5 +1,3 @@
-import { deferred } from "./abort.js";
-
 /** Tracks work, such as a release, that must finish before a session is closed. */
 export class RunningWork {
   readonly #running = new Set<Promise<void>>();
@@ -10,7 +8,7 @@ export class RunningWork {
 
   /** Registers work until the result is disposed. */
   track(): Disposable {
-    const { promise, resolve } = deferred();
+    const { promise, resolve } = Promise.withResolvers<void>();
     const finish = (): void => {
       this.#running.delete(promise);
       resolve();

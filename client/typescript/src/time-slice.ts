@@ -1,5 +1,4 @@
 import { performance } from "node:perf_hooks";
-import { deferred } from "./abort.js";
 import { startTimer } from "./real-time.js";
 
 /** The length of a slice in milliseconds. It is a small part of the shortest safety margin. */
@@ -16,7 +15,7 @@ export class TimeSlice {
   check(): Promise<void> | undefined {
     const now = performance.now();
     if (this.#current) return now - this.#current.start > LENGTH ? this.#current.ended : undefined;
-    const { promise, resolve } = deferred();
+    const { promise, resolve } = Promise.withResolvers<void>();
     this.#current = { start: now, ended: promise };
     startTimer(() => {
       this.#current = undefined;

@@ -1,4 +1,4 @@
-import { backoff, type Deferred, deferred, onAbort, Scope, type Signal, sleep } from "./abort.js";
+import { backoff, onAbort, Scope, type Signal, sleep } from "./abort.js";
 import type { Clock } from "./clock.js";
 import type { Config } from "./config.js";
 import type { Connection } from "./connection.js";
@@ -69,7 +69,7 @@ export interface Listener {
 interface Call {
   id: number;
   request: Request;
-  result: Deferred<Response>;
+  result: PromiseWithResolvers<Response>;
   /** The number of attempts without a definite response. */
   inDoubt: number;
   firstSent: number | undefined;
@@ -84,7 +84,7 @@ interface ConnectionState {
   retries: Map<string | Call, { calls: Call[]; timer: NodeJS.Timeout }>;
   probe: Probe;
   /** Set during a move. New requests wait for the next connection, until none is in flight here. */
-  drained?: Deferred<void>;
+  drained?: PromiseWithResolvers<void>;
 }
 
 /**
@@ -110,7 +110,7 @@ export class Transport {
   /** Set while a move waits for the requests in flight. */
   #draining: Promise<void> | undefined;
   /** Set by `linger`. The timer runs while requests are pending. */
-  #lingering: { timeout: number; timer?: NodeJS.Timeout | undefined; idle: Deferred<void> } | undefined;
+  #lingering: { timeout: number; timer?: NodeJS.Timeout | undefined; idle: PromiseWithResolvers<void> } | undefined;
   #lastCallId = 0;
   #lastId = 0;
   #lastFailure = "";
@@ -157,7 +157,7 @@ export class Transport {
     const call: Call = {
       id: ++this.#lastCallId,
       request,
-      result: deferred(),
+      result: Promise.withResolvers(),
       inDoubt: 0,
       firstSent: undefined,
       revoked: undefined,
@@ -208,7 +208,7 @@ export class Transport {
    * the grace period of the session.
    */
   linger(timeout: number): void {
-    this.#lingering = { timeout, idle: deferred() };
+    this.#lingering = { timeout, idle: Promise.withResolvers<void>() };
     this.#moves.stop();
     this.#updateLingering();
   }
@@ -235,7 +235,7 @@ export class Transport {
     stopTimer(lingering.timer);
     lingering.timer = undefined;
     lingering.idle.resolve();
-    lingering.idle = deferred();
+    lingering.idle = Promise.withResolvers<void>();
     this.#stopDialing();
     for (const connection of this.connections) connection.unref();
   }
@@ -285,7 +285,7 @@ export class Transport {
       return false;
     }
     if (state.inFlight.size > 0) {
-      state.drained = deferred();
+      state.drained = Promise.withResolvers<void>();
       this.#draining = sleep(DRAIN_TIMEOUT, undefined, state.drained.promise);
       await this.#draining;
       this.#draining = undefined;

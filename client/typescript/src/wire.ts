@@ -1,6 +1,5 @@
 // Frames, message types and codes, as client/messages.md defines them.
 
-import { type Deferred, deferred } from "./abort.js";
 import { decode, type Encoder, type Value } from "./msgpack.js";
 import { TimeSlice } from "./time-slice.js";
 
@@ -170,7 +169,7 @@ export class MessageReader {
   /** The number of bytes that may still be read without a pause. */
   #batch = 0;
   /** Set while `read` waits for the stream. */
-  #arrival: Deferred<void> | undefined;
+  #arrival: PromiseWithResolvers<void> | undefined;
   #error: Error | undefined;
 
   /** `resume` is called whenever the reader needs more bytes. */
@@ -199,7 +198,7 @@ export class MessageReader {
     let length = this.#frameLength();
     while (length === undefined) {
       if (this.#error) throw this.#error;
-      this.#arrival = deferred();
+      this.#arrival = Promise.withResolvers<void>();
       this.#resume();
       await this.#arrival.promise;
       this.#arrival = undefined;

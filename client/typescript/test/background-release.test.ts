@@ -5,7 +5,6 @@ import { execFile } from "node:child_process";
 import { type TestContext, test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
-import { deferred } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { Connection } from "../src/connection.js";
 import type { Value } from "../src/msgpack.js";
@@ -19,7 +18,7 @@ const BACKGROUND = { backgroundRelease: true };
 function delayReleases(t: TestContext): { sent: number[]; deliver(): void } {
   const { send } = Connection.prototype;
   const sent: number[] = [];
-  const delivered = deferred();
+  const delivered = Promise.withResolvers<void>();
   t.mock.method(Connection.prototype, "send", function (this: Connection, type: number, fields: Value[]) {
     if (type === Type.Release) return void delivered.promise.then(() => send.call(this, type, fields));
     if (type !== Type.KeepAlive) sent.push(type);

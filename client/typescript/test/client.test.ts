@@ -10,7 +10,6 @@ import { type TestContext, test } from "node:test";
 import { inspect } from "node:util";
 import { createNoopMeter } from "@opentelemetry/api";
 import { Client, type Hold, LockLostError, type LockOptions, type SessionState } from "lockd";
-import { deferred } from "../src/abort.js";
 
 const HOUR = 3_600_000;
 
@@ -180,7 +179,7 @@ test("a campaign continues after a loss, and resigns only after the loop body", 
 
 test("a watch delivers all events after onStart, and ends with its client", async (t) => {
   await using client = connect();
-  const started = deferred();
+  const started = Promise.withResolvers<void>();
   const events = client.watch(t.name, { onStart: started.resolve });
   const first = events.next();
   await started.promise;

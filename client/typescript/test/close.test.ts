@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { promisify } from "node:util";
-import { deferred, ignore, Scope } from "../src/abort.js";
+import { ignore, Scope } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
 import { resolveConfig } from "../src/config.js";
@@ -29,7 +29,7 @@ const runners: Record<string, Runner> = {
 
 /** Starts work under a lock. The result finishes the work and waits for `withLock`. */
 async function startWork(client: Client, name: string): Promise<() => Promise<void>> {
-  const [started, finish] = [deferred(), deferred()];
+  const [started, finish] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   const running = client.withLock(name, () => {
     started.resolve();
     return finish.promise;
@@ -149,7 +149,7 @@ describe("close", { concurrency: true }, () => {
     await using other = new Client({ ttl: TTL });
     const lock = await other.lock(t.name);
     t.after(await startWork(client, `${t.name}/work`));
-    const [first, second] = [deferred<number>(), deferred<number>()];
+    const [first, second] = [Promise.withResolvers<number>(), Promise.withResolvers<number>()];
     const rejected = [
       client.lease(t.name, { ttl: TTL, onQueued: first.resolve }),
       client.lock(t.name, { atLeast: TTL, onQueued: second.resolve }),

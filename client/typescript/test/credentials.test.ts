@@ -11,7 +11,6 @@ import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { deferred } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { type ClientOptions, resolveConfig } from "../src/config.js";
 import { Connection } from "../src/connection.js";
@@ -167,7 +166,7 @@ test("a rejected credential fails the call, unless the file has changed", async 
 test("a read that hangs delays no connection and is not repeated", async (t) => {
   const { options } = setUp(t);
   const clients = Array.from({ length: 5 }, () => new Client(options));
-  const hung = deferred<never>();
+  const hung = Promise.withResolvers<never>();
   const stat = t.mock.method(fs, "stat", () => hung.promise);
   t.after(() => hung.reject(new Error("the test has ended")));
   for (const client of clients) {

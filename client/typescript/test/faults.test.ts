@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { type Deferred, deferred, ignore } from "../src/abort.js";
+import { ignore } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
 import { parseEndpoint, resolveConfig } from "../src/config.js";
@@ -37,12 +37,12 @@ function newContext(t: TestContext, grace?: number): Context {
 test("a recovered cluster is found while two of its old nodes are unresponsive", async (t) => {
   const endpoints = [await listen(t), await listen(t), await listen(t)];
   let cluster = Buffer.alloc(16, 1);
-  let hungAttempt: Deferred<Fields> | undefined;
+  let hungAttempt: PromiseWithResolvers<Fields> | undefined;
   t.mock.method(Connection.prototype, "handshake", async function (this: Connection, expectedCluster: Buffer) {
     if (this.endpoint !== endpoints[0]) {
       // Attempts on the unresponsive nodes always overlap.
       hungAttempt?.reject(new Error("connect timed out"));
-      hungAttempt = deferred();
+      hungAttempt = Promise.withResolvers();
       return await hungAttempt.promise;
     }
     if (!expectedCluster.equals(NO_ID) && !expectedCluster.equals(cluster))
@@ -114,7 +114,7 @@ test("a cluster is kept when its incarnation arrives late and when it loses its 
 test("a name is reached although its first addresses refuse or never respond", async (t) => {
   const config = resolveConfig({});
   const { port } = parseEndpoint(config.endpoints[0] ?? "");
-  const closed = deferred<unknown>();
+  const closed = Promise.withResolvers<unknown>();
   const silent = createServer((socket) => socket.on("error", ignore).on("close", closed.resolve).resume());
   t.after(() => silent.close());
   await once(silent.listen(port, "127.0.0.3"), "listening");

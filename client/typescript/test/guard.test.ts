@@ -8,7 +8,6 @@ import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { Client, LockdError } from "lockd";
 import { FencedObject, Gate, Holders, headers, StaleTokenError } from "lockd/guard";
-import { deferred } from "../src/abort.js";
 
 async function serve(t: TestContext, listener: RequestListener): Promise<URL> {
   const server = createServer(listener).listen(0, "127.0.0.1");
@@ -48,7 +47,7 @@ test("invalid arguments are rejected", async () => {
 
 test("run serializes calls, checks the token after waiting, and survives errors and aborts", async () => {
   const gate = new Gate();
-  const [finish, stop] = [deferred(), new AbortController()];
+  const [finish, stop] = [Promise.withResolvers<void>(), new AbortController()];
   const order: number[] = [];
   const run = (token: number, signal?: AbortSignal) => gate.run("a", { token }, () => order.push(token), { signal });
   const first = assert.rejects(
@@ -68,7 +67,11 @@ test("run serializes calls, checks the token after waiting, and survives errors 
 
 test("a handler keeps its resource after the client disconnects", async (t) => {
   const gate = new Gate();
-  const [started, disconnected, finish] = [deferred(), deferred(), deferred()];
+  const [started, disconnected, finish] = [
+    Promise.withResolvers<void>(),
+    Promise.withResolvers<void>(),
+    Promise.withResolvers<void>(),
+  ];
   const handler = gate.serialize("a", async (_, response) => {
     response.on("close", disconnected.resolve);
     started.resolve();
@@ -90,7 +93,7 @@ test("a handler keeps its resource after the client disconnects", async (t) => {
 
 test("a handler that uses callbacks keeps its resource until it responds", async (t) => {
   const gate = new Gate();
-  const started = deferred<() => void>();
+  const started = Promise.withResolvers<() => void>();
   const url = await serve(
     t,
     gate.serialize("a", (_, response) => started.resolve(() => response.end())),

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { deferred } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { Commands } from "../src/commands.js";
 import type { Lock } from "../src/lock.js";
@@ -20,7 +19,7 @@ async function acquire(client: Client, names: string | string[], options?: LockO
 
 /** Returns once the request is queued. */
 async function enqueue(client: Client, name: string, options: LockOptions): Promise<{ granted: Promise<Lock> }> {
-  const queued = deferred<number>();
+  const queued = Promise.withResolvers<number>();
   const granted = client.lock(name, { ...options, onQueued: queued.resolve });
   await queued.promise;
   return { granted };
@@ -62,7 +61,7 @@ test("a waiter whose prepare callback throws still receives the lock", async (t)
 test("a handover that is aborted after the nomination releases the lock", async (t) => {
   await using client = new Client({ ttl: TTL });
   const lock = await acquire(client, t.name);
-  const [stop, prepared] = [new AbortController(), deferred()];
+  const [stop, prepared] = [new AbortController(), Promise.withResolvers<void>()];
   const { granted } = await enqueue(client, t.name, { prepare: () => prepared.promise });
   const nominate = lock.nominate.bind(lock);
   t.mock.method(lock, "nominate", () => nominate().then(() => stop.abort()));
@@ -84,7 +83,7 @@ test("a lock with several names can be handed to a waiter for any of them", asyn
 test("closing the client ends a handover and aborts the preparation", async (t) => {
   await using client = new Client({ ttl: TTL });
   const lock = await acquire(client, t.name);
-  const preparing = deferred<AbortSignal>();
+  const preparing = Promise.withResolvers<AbortSignal>();
   const prepare = (signal: AbortSignal) => {
     preparing.resolve(signal);
     return once(signal, "abort");
@@ -104,7 +103,7 @@ test("a leader does not yield to a candidate with the same priority", async (t) 
     const stop = new AbortController();
     const { granted } = await enqueue(client, t.name, { priority: 1, signal: stop.signal });
     // The next request is the leader's poll. A call that follows its response follows any nomination.
-    const polled = deferred<unknown>();
+    const polled = Promise.withResolvers<unknown>();
     const request = Transport.prototype.request;
     t.mock.method(Transport.prototype, "request").mock.mockImplementationOnce(function (this: Transport, ...args) {
       const response = request.apply(this, args);

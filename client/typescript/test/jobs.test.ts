@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
-import { deferred, ignore, sleep } from "../src/abort.js";
+import { ignore, sleep } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { Commands } from "../src/commands.js";
 import type { ClientOptions } from "../src/config.js";
@@ -218,7 +218,7 @@ test("a success that precedes the loss of a lock or a lease is recorded", async 
 test("a success that cannot be recorded is an error", async (t) => {
   const client = newClient(t);
   const stop = new AbortController();
-  const stalled = deferred<never>();
+  const stalled = Promise.withResolvers<never>();
   const stall = () => t.mock.method(Commands.prototype, "run", () => stalled.promise);
   await assert.rejects(runOnce(t.name, { every, client, timeout: "3s" }, () => void stall())(), UNRECORDED);
   const abortLater = () => void sleep(1, undefined).then(() => stop.abort());

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { abortable, deferred, ignore } from "../src/abort.js";
+import { abortable, ignore } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { safetyMargin } from "../src/clock.js";
 import { Connection } from "../src/connection.js";
@@ -118,14 +118,14 @@ test("a lease can be renewed after the cluster has rejected its release", async 
 
 test("a release at any point after the response to a renewal ends the new handle", async (t) => {
   await using client = new Client({ ttl: TTL });
-  let responded = deferred();
+  let responded = Promise.withResolvers<void>();
   const { request } = Context.prototype;
   t.mock.method(Context.prototype, "request", async function (this: Context, ...args: Parameters<Context["request"]>) {
     return await request.apply(this, args).finally(responded.resolve);
   });
   for (let microtasks = 0; microtasks < 20; microtasks++) {
     const lease = await client.lease(t.name, { ttl: TTL });
-    responded = deferred();
+    responded = Promise.withResolvers<void>();
     const renewed = client.renewLease(lease.ref, { ttl: TTL }).catch(ignore);
     await responded.promise;
     for (let i = 0; i < microtasks; i++) await undefined;
@@ -137,14 +137,18 @@ test("a release at any point after the response to a renewal ends the new handle
 test("an abort during the renewal of a slow grant releases the lease", async (t) => {
   await using client = new Client({ ttl: TTL, timeout: HOUR });
   const blocker = await client.lock(t.name);
-  const [caller, queued, released] = [new AbortController(), deferred(), deferred()];
+  const [caller, queued, released] = [
+    new AbortController(),
+    Promise.withResolvers<void>(),
+    Promise.withResolvers<void>(),
+  ];
   const { request } = Transport.prototype;
   t.mock.method(Transport.prototype, "request", function (this: Transport, ...args: Parameters<Transport["request"]>) {
     const [{ type }, signal] = args;
     if (type === Type.ReleaseLease) released.resolve();
     if (type !== Type.RenewLease) return request.apply(this, args);
     caller.abort();
-    return abortable(deferred<never>().promise, signal);
+    return abortable(Promise.withResolvers<never>().promise, signal);
   });
   const ttl = 1000;
   const lease = client.lease(t.name, { ttl, signal: caller.signal, onQueued: () => queued.resolve() });

@@ -5,7 +5,7 @@ import { AsyncResource } from "node:async_hooks";
 import { getEventListeners, once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { deferred, ignore } from "../src/abort.js";
+import { ignore } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import type { LockOptions } from "../src/lock-options.js";
 
@@ -15,7 +15,7 @@ const TIMEOUT = new DOMException("too late", "TimeoutError");
 
 /** Starts a request, and awaits it only after it has been queued for some time. */
 async function awaitLater<T>(request: (options: LockOptions) => Promise<T>): Promise<T> {
-  const queued = deferred<number>();
+  const queued = Promise.withResolvers<number>();
   const pending = request({ onQueued: queued.resolve });
   await queued.promise;
   await setTimeout(100);
@@ -61,7 +61,7 @@ describe("a nested request", { concurrency: true }, () => {
     test(`is queued if the block does not await it, with reentrant ${reentrant}`, async (t) => {
       await using client = new Client({ ttl: TTL });
       const { outer, inner } = await client.withLock(t.name, async (lock) => {
-        const queued = deferred<number>();
+        const queued = Promise.withResolvers<number>();
         const inner = client.withLock(t.name, ({ token }) => token, { reentrant, onQueued: queued.resolve });
         await queued.promise;
         await setTimeout(100);
@@ -83,7 +83,7 @@ describe("a nested request", { concurrency: true }, () => {
     const read = <T>(work: () => T) => client.withLock(t.name, work, { shared: true });
     const { writer } = await read(async () => {
       await read(ignore);
-      const queued = deferred<number>();
+      const queued = Promise.withResolvers<number>();
       const writer = client.withLock(t.name, ignore, { onQueued: queued.resolve });
       await queued.promise;
       await read(assert.fail).catch(({ code }) => assert.equal(code, "already-held"));
@@ -181,14 +181,14 @@ describe("a deadline", { concurrency: true }, () => {
     await using client = new Client({ ttl: TTL });
     const blocker = await client.lock(`${t.name}/busy`);
     const stop = new AbortController();
-    const [queued, entered] = [deferred<number>(), deferred()];
+    const [queued, entered] = [Promise.withResolvers<number>(), Promise.withResolvers<void>()];
     const waiting = () => client.withLock(blocker.name, ({ signal }) => signal.aborted, { onQueued: queued.resolve });
     const running = () =>
       client.withLock(`${t.name}/running`, async ({ signal }) => {
         await Promise.all([once(stop.signal, "abort"), entered.resolve()]);
         return signal.aborted;
       });
-    const results = [deferred<unknown>(), deferred<unknown>()];
+    const results = [Promise.withResolvers<unknown>(), Promise.withResolvers<unknown>()];
     const work = () => {
       const tasks = [waiting, running].map((task, i) =>
         task().then((value) => results[i]?.resolve(value), results[i]?.resolve),
@@ -204,7 +204,7 @@ describe("a deadline", { concurrency: true }, () => {
   test("that has passed does not limit a call after its block", async (t) => {
     await using client = new Client({ ttl: TTL });
     const stop = new AbortController();
-    const ended = deferred();
+    const ended = Promise.withResolvers<void>();
     const work = () => {
       stop.abort(TIMEOUT);
       return { later: ended.promise.then(() => client.withLock(t.name, ({ signal }) => signal.aborted)) };
@@ -218,7 +218,7 @@ describe("a deadline", { concurrency: true }, () => {
     await using client = new Client({ ttl: TTL });
     const stop = new AbortController();
     const work = async () => {
-      const entered = deferred();
+      const entered = Promise.withResolvers<void>();
       const inner = client.withLock(`${t.name}/inner`, async ({ signal }) => {
         await Promise.all([once(signal, "abort"), entered.resolve()]);
         return signal.reason;

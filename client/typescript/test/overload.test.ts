@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { type TestContext, test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
-import { deferred, ignore, Scope } from "../src/abort.js";
+import { ignore, Scope } from "../src/abort.js";
 import { Acquisition, MAX_PENDING } from "../src/acquire.js";
 import { Backlog } from "../src/backlog.js";
 import { Clock } from "../src/clock.js";
@@ -31,7 +31,7 @@ class FakeNode {
   readonly close = ignore;
   readonly unref = ignore;
   now = 1;
-  #next = deferred<Message>();
+  #next = Promise.withResolvers<Message>();
 
   static async start(t: TestContext): Promise<FakeNode> {
     const node = new FakeNode();
@@ -49,7 +49,7 @@ class FakeNode {
   }
 
   read(): Promise<Message> {
-    this.#next = deferred();
+    this.#next = Promise.withResolvers();
     return this.#next.promise;
   }
 

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { performance } from "node:perf_hooks";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { deferred } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { resolveConfig } from "../src/config.js";
 import { Connection } from "../src/connection.js";
@@ -78,7 +77,7 @@ test("a move disturbs no hold, wait or request", async (t) => {
   const context = new Context(resolveConfig({ ttl: 600_000 }));
   t.after(() => context.close());
   const lock = await new Acquisition(context, t.name, {}).lock();
-  const queued = deferred<number>();
+  const queued = Promise.withResolvers<number>();
   const waiter = new Acquisition(context, t.name, { onQueued: queued.resolve }).lock();
   await queued.promise;
   const [old] = context.transport.connections;

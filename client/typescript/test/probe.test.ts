@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { deferred } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
 import { resolveConfig } from "../src/config.js";
@@ -51,10 +50,10 @@ test("a waiter leaves a silent leader", { timeout: 60_000 }, async (t) => {
   await using holder = new Client({ ttl: TTL });
   const held = await holder.lock(t.name);
   const context = newContext(t);
-  const queued = deferred<number>();
+  const queued = Promise.withResolvers<number>();
   const waiter = new Acquisition(context, t.name, { onQueued: queued.resolve }).lock();
   await queued.promise;
-  const closed = deferred();
+  const closed = Promise.withResolvers<void>();
   const silent = context.transport.connections[0] as Connection;
   const close = silent.close.bind(silent);
   t.mock.method(silent, "close", () => closed.resolve(close()));

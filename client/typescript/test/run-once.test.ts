@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
-import { deferred, sleep } from "../src/abort.js";
+import { sleep } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { wireError } from "../src/errors.js";
 import { currentLock, type RunOnceOptions, runOnce } from "../src/run-once.js";
@@ -192,7 +192,7 @@ test("the default client never reads a file synchronously, and keeps its files b
 
   // A synchronous read would bypass the stall, and the job would run.
   const stat = fs.stat;
-  let stall = deferred();
+  let stall = Promise.withResolvers<void>();
   t.mock.method(fs, "stat", (path: string) => stall.promise.then(() => stat(path)));
   t.after(() => stall.resolve());
   await assert.rejects(runOnce("once/files", { atLeast: "200ms" }, token)(), {
@@ -202,7 +202,7 @@ test("the default client never reads a file synchronously, and keeps its files b
   stall.resolve();
   assert(await job());
 
-  stall = deferred();
+  stall = Promise.withResolvers<void>();
   rmSync(path);
   assert(await runOnce("once/kept", HOUR, token)());
 });

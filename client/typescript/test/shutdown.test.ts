@@ -6,7 +6,7 @@ import { createHook } from "node:async_hooks";
 import { on, once } from "node:events";
 import { describe, type TestContext, test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
-import { deferred, ignore } from "../src/abort.js";
+import { ignore } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
 import { resolveConfig } from "../src/config.js";
@@ -31,7 +31,7 @@ describe("shutdown", { concurrency: true }, () => {
     const client = new Client({ ttl: TTL });
     await using other = new Client({ ttl: TTL });
     const blocker = await other.lock(`${t.name}/a`);
-    const queued = deferred<number>();
+    const queued = Promise.withResolvers<number>();
     const job = runOnce(t.name, { atLeast: 0, client }, async () => {
       await client.withLock(`${t.name}/a`, ignore, { onQueued: queued.resolve });
       return client.withLock(`${t.name}/b`, () => "done");
@@ -61,7 +61,7 @@ describe("shutdown", { concurrency: true }, () => {
     const messages: string[] = [];
     process.on("warning", ({ message }) => message.includes(t.name) && messages.push(message));
     const handle = await client.lock(`${t.name}/handle`);
-    const entered = deferred();
+    const entered = Promise.withResolvers<void>();
     const job = client.withLock(`${t.name}/block`, async () => {
       entered.resolve();
       await nextWarning("LOCKD_SHUTDOWN_WAITING", t.name);
@@ -153,7 +153,7 @@ test("a request warns after 15 seconds behind a handle of its own client", async
   await using client = new Client({ ttl: TTL });
   const handle = await client.lock(t.name);
   // The client ignores fake timers, so the test finds the real timer and runs its callback.
-  const started = deferred<() => void>();
+  const started = Promise.withResolvers<() => void>();
   const hook = createHook({
     init(_id, type, _trigger, timer) {
       if (type === "Timeout" && Reflect.get(timer, "_idleTimeout") === 15_000)

@@ -6,7 +6,7 @@ import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { type Context, context, ROOT_CONTEXT, SpanStatusCode, trace } from "@opentelemetry/api";
 import { BasicTracerProvider, type ReadableSpan } from "@opentelemetry/sdk-trace-base";
-import { deferred, ignore } from "../src/abort.js";
+import { ignore } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { Commands } from "../src/commands.js";
 import { Context as LockdContext } from "../src/context.js";
@@ -50,7 +50,7 @@ const idOf = (span: ReadableSpan): string => span.spanContext().spanId;
 
 /** Starts a request, and returns when it is queued. */
 async function enqueue(client: Client, name: string, signal?: AbortSignal): Promise<{ granted: Promise<Lock> }> {
-  const queued = deferred<number>();
+  const queued = Promise.withResolvers<number>();
   const granted = client.lock(name, { onQueued: queued.resolve, signal });
   await queued.promise;
   return { granted };
@@ -86,7 +86,7 @@ test("waits and holds have the attributes of the Go client", async (t) => {
 });
 
 test("the span of a lost hold is interrupted", async (t) => {
-  const ended = deferred<ReadableSpan>();
+  const ended = Promise.withResolvers<ReadableSpan>();
   recordSpans(t, (span) => span.name === HOLD && ended.resolve(span));
   await using client = new Client({ ttl: TTL });
   const lock = await client.lock(t.name);

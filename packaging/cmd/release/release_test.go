@@ -125,7 +125,7 @@ func newStubProject(t *testing.T) options {
 	}
 	check(t, os.CopyFS(filepath.Join(o.repository, "packaging"), os.DirFS("../..")))
 	check(t, writeFiles(o.repository,
-		regularFile("go.mod", []byte("module example.org/lockd\n\ngo 1.26.0\n")),
+		regularFile("go.mod", []byte("module example.org/lockd\n\ngo 1.27.0\n")),
 		regularFile("LICENSE", []byte("a license")),
 		regularFile(numberFile, []byte(numberSource("1.2.3"))),
 		regularFile("cmd/lockd/main.go", []byte(stubProgram))))

@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { abortable, type Deferred, deferred } from "../abort.js";
+import { abortable } from "../abort.js";
 import type { CallOptions } from "../context.js";
 import { invalid } from "../validate.js";
 import { type Handler, type Middleware, readHold, reject, responseEnded } from "./http.js";
@@ -19,7 +19,7 @@ type Resource<Request> = string | ((request: Request) => string);
 export class Gate {
   readonly #floors = new Map<string, bigint>();
   /** The calls that use or wait for each resource. The first call has the resource. */
-  readonly #queues = new Map<string, Set<Deferred<void>>>();
+  readonly #queues = new Map<string, Set<PromiseWithResolvers<void>>>();
 
   /**
    * Raises the floor of a resource, or throws a StaleTokenError if the token is below it. The
@@ -103,7 +103,7 @@ export class Gate {
   /** Waits for a resource and admits the hold. Disposing of the result frees the resource. */
   async #enter(resource: string, hold: Fence, signal: AbortSignal | undefined): Promise<Disposable> {
     const queue = this.#queues.get(checkResource(resource)) ?? new Set();
-    const turn = deferred();
+    const turn = Promise.withResolvers<void>();
     const advance = (): void => {
       const [first] = queue;
       if (first) first.resolve();

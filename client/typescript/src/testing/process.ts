@@ -1,7 +1,7 @@
 // Controls a test node in the supervisor thread.
 
 import { MessageChannel, type MessagePort, Worker } from "node:worker_threads";
-import { deferred, ignore } from "../abort.js";
+import { ignore } from "../abort.js";
 import { env } from "../environment.js";
 import { messageOf } from "../errors.js";
 import { host } from "../realm.js";
@@ -53,12 +53,12 @@ export class NodeProcess {
   readonly started: Promise<Addresses>;
   readonly #port: MessagePort;
   /** Resolves to the description of a failure after a successful start, if there was one. */
-  readonly #exited = deferred<string | undefined>();
+  readonly #exited = Promise.withResolvers<string | undefined>();
   #outage: Int32Array | undefined;
   #stopping = false;
 
   constructor() {
-    const started = deferred<Addresses>();
+    const started = Promise.withResolvers<Addresses>();
     const worker = supervisor();
     const { port1: port, port2 } = new MessageChannel();
     const handleExit = (failure: string | undefined) => {
