@@ -57,7 +57,7 @@ func (a *actor) stopClient(ctx context.Context) {
 
 func (j *stubbornJob) run(ctx context.Context) {
 	req := j.newRequest()
-	work := func(_ context.Context, l *client.Lock) error { //nolint:unparam // the signature of WithLock
+	work := func(_ context.Context, l *client.Lock) error {
 		c := j.registerClaim(req, l, l.Slot())
 		j.isRunning.Store(true)
 		pause(ctx, randomDuration(j.rand, 1500*time.Millisecond))
