@@ -66,7 +66,7 @@ func tryRun(t *testing.T, table *locktable.Table, name string, period locktable.
 	o := &locktable.Options{Every: storedSchedule, Attempts: 1, Period: period, UnixMilli: period.Start}
 	return applyAs(t, table, stored.Holders[0], func(r locktable.Request) locktable.Command {
 		return &locktable.Acquire{
-			Header: locktable.Header{Options: o}, Request: r,
+			Options: o, Request: r,
 			Names: []string{name}, Mode: locktable.Exclusive, Owner: r.Seq,
 		}
 	}).Code

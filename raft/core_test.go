@@ -57,8 +57,8 @@ func newGroupWithOptions(t testing.TB, opt raft.Options, states ...initialState)
 	t.Helper()
 	g := &group{t: t, leaders: make(map[raft.Term]raft.PeerID)}
 	base := raft.SnapshotMeta{
-		Position: raft.Position{Index: 1, Term: 1},
-		Config:   raft.Config{Index: 1, Voters: makePeers(len(states))},
+		Index: 1, Term: 1,
+		Config: raft.Config{Index: 1, Voters: makePeers(len(states))},
 	}
 	for i, s := range states {
 		n := &groupNode{id: raft.PeerID{Node: raft.NodeID(i + 1)}, base: base.Index, hard: s.hard}

@@ -139,8 +139,8 @@ func countElections(t *testing.T, states []initialState) int {
 func campaignIntervals(t *testing.T, seed uint64, n int) (intervals []time.Duration) {
 	t.Helper()
 	base := raft.SnapshotMeta{
-		Position: raft.Position{Index: 1, Term: 1},
-		Config:   raft.Config{Index: 1, Voters: makePeers(3)},
+		Index: 1, Term: 1,
+		Config: raft.Config{Index: 1, Voters: makePeers(3)},
 	}
 	core, err := raft.NewCore(0, raft.Options{ID: raft.PeerID{Node: 1}, Seed: seed}, raft.State{
 		Hard: raft.HardState{Term: 1}, Base: base, Last: 1,

@@ -35,7 +35,7 @@ var (
 		Outgoing: []raft.Peer{{ID: raft.PeerID{Node: 3}}},
 		Learners: []raft.Peer{{ID: raft.PeerID{Node: 4}}},
 	}
-	testSnapshotMeta = raft.SnapshotMeta{Position: raft.Position{Index: 9, Term: 3}, Config: testConfig}
+	testSnapshotMeta = raft.SnapshotMeta{Index: 9, Term: 3, Config: testConfig}
 )
 
 func unhex(t testing.TB, s string) []byte {

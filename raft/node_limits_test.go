@@ -28,8 +28,8 @@ func newSingleVoter(t *testing.T, o raft.EngineOptions, learners ...raft.Peer) *
 	t.Helper()
 	v := &singleVoter{t: t, id: raft.PeerID{Node: 1}}
 	base := raft.SnapshotMeta{
-		Position: raft.Position{Index: 1, Term: 1},
-		Config:   raft.Config{Index: 1, Voters: makePeers(1), Learners: learners},
+		Index: 1, Term: 1,
+		Config: raft.Config{Index: 1, Voters: makePeers(1), Learners: learners},
 	}
 	state := raft.State{Hard: raft.HardState{Term: 1}, Base: base, Last: 1}
 	var err error
@@ -113,7 +113,7 @@ func TestCompactionWaitsForDurableState(t *testing.T) {
 		Last: 1000,
 		Runs: []raft.TermRun{{First: 2, Term: 1}},
 	}
-	meta := raft.SnapshotMeta{Position: raft.Position{Index: 1000, Term: 1}, Config: config}
+	meta := raft.SnapshotMeta{Index: 1000, Term: 1, Config: config}
 	e, err := raft.NewEngine(0, raft.Options{ID: id}, raft.EngineOptions{KeepEntries: 8}, state, meta)
 	if err != nil {
 		t.Fatal(err)
@@ -272,7 +272,7 @@ func TestFollowerReadWithHighLatency(t *testing.T) {
 // never completes.
 func TestStalledDiskDoesNotAccumulateReplies(t *testing.T) {
 	peers := makePeers(2)
-	base := raft.SnapshotMeta{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: peers}}
+	base := raft.SnapshotMeta{Index: 1, Term: 1, Config: raft.Config{Index: 1, Voters: peers}}
 	core, err := raft.NewCore(0, raft.Options{ID: peers[1].ID},
 		raft.State{Hard: raft.HardState{Term: 1}, Base: base, Last: 1}, base)
 	if err != nil {

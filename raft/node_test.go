@@ -378,7 +378,7 @@ func TestRestartAppliesOnlyMissingEntries(t *testing.T) {
 			t.Errorf("applied %q, want the commands 0 to 10", got)
 		}
 		c.close()
-		m.machine.durable = raft.SnapshotMeta{Position: raft.Position{Index: 1000, Term: 2}}
+		m.machine.durable = raft.SnapshotMeta{Index: 1000, Term: 2}
 		if err := c.tryStart(m); !errors.Is(err, raft.ErrLogLost) {
 			t.Errorf("start with the state ahead of the log: got %v, want ErrLogLost", err)
 		}

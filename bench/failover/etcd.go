@@ -76,11 +76,11 @@ func (s *etcdSession) heldLocks(ctx context.Context, prefix string) (names []str
 	}
 	for _, kv := range r.Kvs {
 		key := string(kv.Key)
-		end := strings.LastIndexByte(key, '/')
-		if end < 0 {
+		name, _, ok := strings.CutLast(key, "/")
+		if !ok {
 			return nil, fmt.Errorf("key %q is not a mutex key", key)
 		}
-		names = append(names, key[:end])
+		names = append(names, name)
 	}
 	return names, nil
 }

@@ -30,7 +30,7 @@ func runGrowth(ctx context.Context, p plan, file string) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, growthTimeout, fmt.Errorf("timed out after %v", growthTimeout))
 	defer cancel()
 	g := growthReport{
-		report:  report{Host: rig.ThisHost(comparedModules...), Rounds: p.rounds, Scale: p.scale},
+		Host: rig.ThisHost(comparedModules...), Rounds: p.rounds, Scale: p.scale,
 		systems: p.systems,
 		curves:  curves,
 	}

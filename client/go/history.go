@@ -178,7 +178,7 @@ type FailedWait struct {
 // History returns the newest holds of the named lock. See [Client.QueryHistory] for details and for
 // filters.
 func (c *Client) History(ctx context.Context, name string) (History, error) {
-	return c.queryHistory(ctx, historyQuery{HistoryQuery: HistoryQuery{Name: name}})
+	return c.queryHistory(ctx, historyQuery{Name: name})
 }
 
 // QueryHistory returns the records that match q. Each node records only the time during which it is

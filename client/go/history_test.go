@@ -43,14 +43,14 @@ func TestHistory(t *testing.T) {
 		}
 		for i, want := range []client.HoldRecord{
 			{
-				Person: client.Person{Identity: "a"},
-				Began:  start, Ended: start.Add(time.Minute), How: client.EndReleased,
+				Identity: "a",
+				Began:    start, Ended: start.Add(time.Minute), How: client.EndReleased,
 			},
 			{
-				Person: client.Person{Identity: "b"},
-				Began:  second, Ended: second.Add(time.Minute), How: client.EndReleased,
+				Identity: "b",
+				Began:    second, Ended: second.Add(time.Minute), How: client.EndReleased,
 			},
-			{Person: client.Person{Identity: "a"}, Began: third, Token: held.Token()},
+			{Identity: "a", Began: third, Token: held.Token()},
 		} {
 			got := h.Holds[i]
 			if got.Identity != want.Identity || got.How != want.How ||

@@ -76,7 +76,7 @@ func TestExplainBreak(t *testing.T) {
 
 func TestFormatEventShowsOriginAndOperator(t *testing.T) {
 	e := client.Event{
-		Kind: client.EventGranted, Name: "x", Person: client.Person{Identity: "job"}, Token: 7,
+		Kind: client.EventGranted, Name: "x", Identity: "job", Token: 7,
 		Mode: client.ModeExclusive, Origin: client.Origin{Program: "sh", Account: "team"},
 	}
 	if got, want := formatEvent(e, nil), "x  granted to job, token 7; program sh; account team"; got != want {

@@ -46,7 +46,7 @@ func TestLatestReportsIncompleteList(t *testing.T) {
 func TestMisdatedHoldsKeepTheirOrder(t *testing.T) {
 	h := client.History{
 		Holds:     []client.HoldRecord{pastHold("first", 90, 90, 91), pastHold("second", 10, 10, 11)},
-		Summaries: []client.HistorySummary{{Name: "y", Count: 1, Period: client.Period{To: secondOfDay(1)}}},
+		Summaries: []client.HistorySummary{{Name: "y", Count: 1, To: secondOfDay(1)}},
 	}
 	h.Holds[1].Token = h.Holds[0].Token + 1
 	h.Holds[1].Result = failedRun

@@ -22,7 +22,7 @@ func secondOfDay(n int) time.Time { return time.Date(2000, 1, 1, 0, 0, n, 0, tim
 // pastHold returns a released hold of the lock "x". Its times are in seconds.
 func pastHold(identity string, queued, began, ended int) client.HoldRecord {
 	return client.HoldRecord{
-		Name: "x", Person: client.Person{Identity: identity}, Token: uint64(began + 1), Session: client.SessionID{1},
+		Name: "x", Identity: identity, Token: uint64(began + 1), Session: client.SessionID{1},
 		Began: secondOfDay(began), Ended: secondOfDay(ended), How: client.EndReleased,
 		Waited: time.Duration(began-queued) * time.Second, WaitKnown: true,
 	}
@@ -43,7 +43,7 @@ func TestHistoryTableShowsOutcomesAndWaits(t *testing.T) {
 	holds[4].WaitKnown, holds[5].Origin.Candidate = false, true
 	holds[6].Ended, holds[6].How, holds[6].FreeAt = time.Time{}, client.EndUnknown, secondOfDay(190)
 	h := client.History{Holds: holds, Summaries: []client.HistorySummary{{
-		Period: client.Period{From: secondOfDay(131), To: secondOfDay(139)}, Name: "x", Count: 30,
+		From: secondOfDay(131), To: secondOfDay(139), Name: "x", Count: 30,
 		Waited: 9 * time.Second, LongestWait: time.Second,
 	}}}
 	var b strings.Builder

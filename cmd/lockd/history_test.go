@@ -130,7 +130,7 @@ func TestHistoryTable(t *testing.T) {
 	const hostile = "a\x1b[2J\nb\u202e"
 	began := time.Date(2026, 3, 1, 23, 0, 0, 0, time.UTC)
 	hold := client.HoldRecord{
-		Person: client.Person{Identity: strings.Repeat(hostile, 9)}, Name: strings.Repeat(hostile, 9), Token: 1 << 52,
+		Identity: strings.Repeat(hostile, 9), Name: strings.Repeat(hostile, 9), Token: 1 << 52,
 		Began: began, Ended: began.Add(2 * time.Hour), How: client.EndReleased,
 		Result: client.Result{Outcome: client.OutcomeFailed, Message: hostile},
 		Origin: client.Origin{Program: hostile, Account: "batch", TraceID: strings.Repeat("f", 32)},
@@ -199,7 +199,7 @@ func TestPipedHistoryEndsWithCompleteSince(t *testing.T) {
 		{"no coverage", client.History{Since: end}, end},
 		{"summarized", client.History{
 			Since: middle, Coverage: []client.Period{{From: start, To: end}},
-			Summaries: []client.HistorySummary{{Period: client.Period{From: start, To: middle}, Count: 1}},
+			Summaries: []client.HistorySummary{{From: start, To: middle, Count: 1}},
 		}, middle},
 	} {
 		var stdout, stderr strings.Builder

@@ -32,14 +32,14 @@ type pastWait struct {
 
 func waitOf(r *client.HoldRecord) pastWait {
 	return pastWait{
-		Period: client.Period{From: r.Began.Add(-r.Waited), To: r.Began}, name: r.Name, token: r.Token,
+		From: r.Began.Add(-r.Waited), To: r.Began, name: r.Name, token: r.Token,
 		client: formatClient(r.Person, r.Origin), isKnown: r.WaitKnown, isStandby: r.Origin.Candidate,
 	}
 }
 
 func failedWaitOf(w *client.FailedWait) pastWait {
 	return pastWait{
-		Period: client.Period{From: w.Began, To: w.Ended}, name: w.Name,
+		From: w.Began, To: w.Ended, name: w.Name,
 		client: formatClient(w.Person, w.Origin), isKnown: true,
 		isStandby: w.Origin.Candidate || apitypes.IsStandbyOutcome(w.Outcome),
 	}

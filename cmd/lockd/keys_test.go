@@ -22,7 +22,7 @@ import (
 // sampleKey returns a key that was granted an hour ago. If left is 0, the key has no expiry.
 func sampleKey(program string, sinceRenewal, left time.Duration) client.Holder {
 	h := client.Holder{
-		Person: client.Person{Identity: "web1", Host: "10.0.0.7"}, Origin: client.Origin{Program: program},
+		Identity: "web1", Host: "10.0.0.7", Origin: client.Origin{Program: program},
 		Token: 903_812_345_678_001, Mode: client.ModeExclusive, Since: time.Hour, Left: left,
 		Lease: client.LeaseID{15: 1}, IsKey: true, KeyDeadline: time.Hour + left,
 		Liveness: client.Liveness{State: client.LivenessLease, KeepAliveAge: sinceRenewal, ExpiresIn: left},

@@ -90,7 +90,7 @@ func TestSessionTextIsInert(t *testing.T) {
 	const text = "a\x1b[2J\nholds\u202e\u009b"
 	locks := []client.SessionLock{{Names: []string{text}}}
 	got := formatSession(client.SessionInfo{
-		Person: client.Person{Identity: text, Host: text}, Origin: client.Origin{Program: text, Account: text},
+		Identity: text, Host: text, Origin: client.Origin{Program: text, Account: text},
 		Locks: &client.SessionLocks{Holds: locks, Waits: locks, More: true},
 	})
 	if strings.ContainsAny(got, "\x1b\u202e\u009b") || strings.Count(got, "\nholds") != 1 {

@@ -87,7 +87,7 @@ func runServe(ctx context.Context, c *command.Context) error {
 		}
 		return c.UnexpectedArg(args[0], remedy)
 	}
-	d := &daemon{Service: service.Service{Context: c}, startedOnTerminal: terminal.IsTerminal(c.Stderr)}
+	d := &daemon{Context: c, startedOnTerminal: terminal.IsTerminal(c.Stderr)}
 	if !c.Flags.Bool("check-config") {
 		c.DeferredWarnings = new([]string) // for the log, whose format is not known yet
 	}

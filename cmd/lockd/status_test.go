@@ -13,7 +13,7 @@ func TestPrintStatus(t *testing.T) {
 	usage := &client.Usage{Budgets: []client.Budget{
 		{Name: "state", Used: 1 << 30, Limit: 5 << 30, Users: []client.BudgetUser{
 			{
-				Person:  client.Person{Identity: "back\x1b[2Jup\nnow", Host: "db1", PID: 7},
+				Identity: "back\x1b[2Jup\nnow", Host: "db1", PID: 7,
 				Session: client.SessionID{1},
 				Used:    900 << 20,
 			},
@@ -23,7 +23,7 @@ func TestPrintStatus(t *testing.T) {
 			Name:  "connections",
 			Used:  17_000,
 			Limit: 20_000,
-			Users: []client.BudgetUser{{Person: client.Person{Host: "10.20.30.50"}, Used: 16_000}},
+			Users: []client.BudgetUser{{Host: "10.20.30.50", Used: 16_000}},
 		},
 	}}
 	nodes := []nodeView{

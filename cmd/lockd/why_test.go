@@ -21,7 +21,7 @@ import (
 // sampleHolder returns a healthy holder that acquired its lock a minute ago.
 func sampleHolder() client.Holder {
 	return client.Holder{
-		Person: client.Person{Identity: "db1:19326", Host: "db1", PID: 19326},
+		Identity: "db1:19326", Host: "db1", PID: 19326,
 		Origin: client.Origin{Program: "backup.sh", Account: "batch", TraceID: "4bf92f3577b34da6a3ce929d0e0e4736"},
 		Token:  903_812_345_678_001, Session: client.SessionID{1, 2, 3}, Mode: client.ModeExclusive,
 		Since: time.Minute, Names: []string{"jobs/nightly"},

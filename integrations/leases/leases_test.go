@@ -125,7 +125,7 @@ func (e *endpoint) waitForRenewals(t *testing.T, name string, n int) uint64 {
 
 func newLease(name, holder string) *coordinationv1.Lease {
 	return &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: new(int32(600))},
+		Name: name,
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: new(int32(600))},
 	}
 }

@@ -17,7 +17,7 @@ func TestCancelCountsSearchSteps(t *testing.T) {
 		ref := fx.open()
 		acquire := func(seq uint64) {
 			fx.expect(fx.apply(&locktable.Acquire{
-				Request: locktable.Request{Session: ref, Seq: seq}, Names: []string{fmt.Sprint("lock", seq)},
+				Session: ref, Seq: seq, Names: []string{fmt.Sprint("lock", seq)},
 				Mode: locktable.Exclusive,
 			}).Reply.Code, locktable.Granted)
 		}
@@ -25,7 +25,7 @@ func TestCancelCountsSearchSteps(t *testing.T) {
 			acquire(1 + seq)
 		}
 		cancel := &locktable.Cancel{
-			Request: locktable.Request{Session: ref, Seq: numNewerHolds + 2}, Name: "lock1", Target: 1,
+			Session: ref, Seq: numNewerHolds + 2, Name: "lock1", Target: 1,
 		}
 		fx.expect(fx.apply(cancel).Reply.Code, locktable.Granted)
 		return fx.table.Cost().Steps

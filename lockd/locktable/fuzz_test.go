@@ -133,8 +133,8 @@ func commandSeeds() (seeds [][]byte) {
 	} {
 		u.Name, u.InUse, u.Token = "key", true, keyToken
 		seeds = append(seeds, locktable.Encode(&locktable.UpdateKeys{
-			Request: locktable.Request{Session: ref, Seq: uint64(10 + i)},
-			Keys:    []locktable.KeyUpdate{u, {Name: "new", Action: locktable.KeyPut, TTL: time.Second}},
+			Session: ref, Seq: uint64(10 + i),
+			Keys: []locktable.KeyUpdate{u, {Name: "new", Action: locktable.KeyPut, TTL: time.Second}},
 		}))
 	}
 	run := locktable.Options{
@@ -144,23 +144,23 @@ func commandSeeds() (seeds [][]byte) {
 	lateReport.Completed = 1
 	for i, o := range []*locktable.Options{&run, &lateReport} {
 		seeds = append(seeds, locktable.Encode(&locktable.Acquire{
-			Header: locktable.Header{Options: o}, Request: locktable.Request{Session: ref, Seq: uint64(15 + i)},
+			Options: o, Session: ref, Seq: uint64(15 + i),
 			Names: []string{"scheduled"}, Mode: locktable.Exclusive,
 		}))
 	}
 	id, report := session.ID{'L'}, locktable.Header{Options: largestReport()}
 	return append(seeds,
 		locktable.Encode(&locktable.Release{
-			Header: report, Request: locktable.Request{Session: ref, Seq: 30}, Name: "a", Token: 1,
+			Header: report, Session: ref, Seq: 30, Name: "a", Token: 1,
 		}),
 		locktable.Encode(&locktable.ReleaseLease{
 			Header: report, Name: "l", ID: id, Token: leaseToken, After: time.Hour,
 		}),
 		locktable.Encode(&locktable.Close{
-			Header: locktable.Header{Options: &locktable.Options{Lost: true}}, Session: ref,
+			Options: &locktable.Options{Lost: true}, Session: ref,
 		}),
 		locktable.Encode(&locktable.UpdateKeys{
-			Request: locktable.Request{Session: ref, Seq: 20}, Guard: locktable.KeyGuard{Term: 1, Revision: 1},
+			Session: ref, Seq: 20, Guard: locktable.KeyGuard{Term: 1, Revision: 1},
 			Keys: []locktable.KeyUpdate{{Name: "key", InUse: true, Token: keyToken, Action: locktable.KeyConfirm}},
 		}),
 		locktable.Encode(&locktable.Break{Name: "key", Token: keyToken, Grace: time.Second}),

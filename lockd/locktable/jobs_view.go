@@ -86,7 +86,7 @@ func (t *Table) JobsFrom(from string) iter.Seq[JobDetails] {
 func (t *Table) jobDetails(r *run) JobDetails {
 	j := r.jobState()
 	d := JobDetails{
-		Job:      Job{Name: r.name, Outcome: j.result.Outcome, LastSuccess: wallTime(j.succeededAt)},
+		Name: r.name, Outcome: j.result.Outcome, LastSuccess: wallTime(j.succeededAt),
 		Interval: j.interval, Running: t.runningHold(r),
 		Last: JobRun{
 			Token: j.token, Result: j.result, Ended: wallTime(j.endedAt), Took: j.took,

@@ -69,7 +69,7 @@ func setRandomJobOptions(rng *rand.Rand, cmd locktable.Command) {
 // A node that skipped an option from a later version would diverge from the nodes that apply it.
 func TestUnknownOptionMakesCommandMalformed(t *testing.T) {
 	fx := newFixture(t)
-	cmd := &locktable.Close{Header: locktable.Header{Options: &locktable.Options{Lost: true}}, Session: fx.open()}
+	cmd := &locktable.Close{Options: &locktable.Options{Lost: true}, Session: fx.open()}
 	const unknownTag = 99
 	lost := []byte{byte(locktypes.TagLost), 1, 0, 0}
 	data := bytes.Replace(locktable.Encode(cmd), lost, append([]byte{unknownTag, 1, 0}, lost...), 1)

@@ -176,7 +176,7 @@ func TestAttemptsLimitOnePeriod(t *testing.T) {
 		return a
 	}
 	unused := fx.send(once(0), locktable.Granted)
-	fx.apply(&locktable.Cancel{Request: locktable.Request{Session: unused.a.Session, Seq: 2}, Target: 1, Name: "job"})
+	fx.apply(&locktable.Cancel{Session: unused.a.Session, Seq: 2, Target: 1, Name: "job"})
 	run, standby := fx.send(once(0), locktable.Granted), fx.send(once(0), locktable.Queued)
 	run.crash()
 	standby.expect(locktable.RunFailed)

@@ -71,10 +71,10 @@ func (t *Table) recordRevocation(h *hold, mark *BreakMark) {
 	if !t.recordsRevocations() {
 		return
 	}
-	r := &revocation{Revocation: Revocation{
+	r := &revocation{
 		Session: h.session.Ref(), Name: h.lock.name, Token: h.token, Index: t.index, At: t.clock,
 		By: mark.By, Account: mark.Account, Reason: mark.Reason,
-	}}
+	}
 	t.addRevocation(h.session, r)
 	t.touch(r)
 }

@@ -144,7 +144,7 @@ func TestRunsOfLargestHoldsRespectEntryLimits(t *testing.T) {
 		lease := func(names []string, ttl time.Duration, valueLen int) *locktable.Acquire {
 			req := fx.request(s)
 			return &locktable.Acquire{
-				Header:  locktable.Header{Options: &locktable.Options{Jobs: math.MaxUint64}},
+				Options: &locktable.Options{Jobs: math.MaxUint64},
 				Request: req, Names: names, Mode: locktable.Exclusive, Wait: locktable.Forever, Owner: req.Seq,
 				LeaseID: session.ID{1}, LeaseTTL: ttl,
 				Value: make([]byte, valueLen), Metadata: make([]byte, session.MaxMetadata),

@@ -308,7 +308,7 @@ func configEntry(i raft.Index, term raft.Term) raft.Entry {
 func testMeta(i raft.Index, term raft.Term) raft.SnapshotMeta {
 	id := raft.PeerID{Node: raft.NodeID(i), Incarnation: uint64(term)}
 	c := raft.Config{Index: i, Voters: []raft.Peer{{ID: id, Address: "somewhere"}}}
-	return raft.SnapshotMeta{Position: raft.Position{Index: i, Term: term}, Config: c}
+	return raft.SnapshotMeta{Index: i, Term: term, Config: c}
 }
 
 func (s *storageTest) testReset() {

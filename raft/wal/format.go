@@ -213,8 +213,8 @@ func appendBoundary(b []byte, bound boundary) []byte {
 func decodeBoundary(b []byte) boundary {
 	le := binary.LittleEndian
 	return boundary{
-		Position: raft.Position{Index: raft.Index(le.Uint64(b)), Term: raft.Term(le.Uint64(b[8:]))},
-		config:   config{raft.Index(le.Uint64(b[16:])), bytes.Clone(b[boundaryBytes:])},
+		Index: raft.Index(le.Uint64(b)), Term: raft.Term(le.Uint64(b[8:])),
+		config: config{raft.Index(le.Uint64(b[16:])), bytes.Clone(b[boundaryBytes:])},
 	}
 }
 

@@ -85,7 +85,7 @@ func write(ws ...raft.Write) step { return step{writes: ws} }
 
 func snapshotMeta(i raft.Index, term raft.Term) raft.SnapshotMeta {
 	return raft.SnapshotMeta{
-		Position: raft.Position{Index: i, Term: term},
+		Index: i, Term: term,
 		Config: raft.Config{
 			Index:  i,
 			Voters: []raft.Peer{{ID: raft.PeerID{Node: 7, Incarnation: 0xfeed}, Address: "here"}},

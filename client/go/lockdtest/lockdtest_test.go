@@ -464,7 +464,7 @@ func (t *recordingTB) Fatalf(format string, args ...any) {
 func TestFailedLoseStopsJob(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		recorder := &recordingTB{scopedTB: scopedTB{TB: t}}
+		recorder := &recordingTB{TB: t}
 		c, node := lockdtest.Start(recorder)
 		go node.Lose("b")
 		wantError(t, holdUntilCanceled(t.Context(), c), client.ErrClosed)
@@ -491,7 +491,7 @@ func TestOutput(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				recorder := &recordingTB{scopedTB: scopedTB{TB: t}}
+				recorder := &recordingTB{TB: t}
 				c, node := lockdtest.Start(recorder)
 				mustLock(t, c, "a")
 				done := make(chan struct{})

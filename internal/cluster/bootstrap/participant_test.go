@@ -91,12 +91,12 @@ func TestPrepareRejectsInvalidPlan(t *testing.T) {
 // TestKnownClusterBlocksCreation checks that a gossip member of an existing cluster prevents the
 // creation of another one, whether or not the member is alive.
 func TestKnownClusterBlocksCreation(t *testing.T) {
-	withoutCluster := membership.Member{Meta: membership.Meta{Name: "n2"}}
+	withoutCluster := membership.Member{Name: "n2"}
 	if err := checkNoCluster([]membership.Member{withoutCluster}); err != nil {
 		t.Error(err)
 	}
 	for _, s := range []membership.Status{membership.Alive, membership.Failed, membership.Left} {
-		withCluster := membership.Member{Meta: membership.Meta{Name: "n3", Cluster: membership.ClusterID{1}}, Status: s}
+		withCluster := membership.Member{Name: "n3", Cluster: membership.ClusterID{1}, Status: s}
 		if err := checkNoCluster([]membership.Member{withoutCluster, withCluster}); err == nil ||
 			!strings.Contains(err.Error(), s.String()) {
 			t.Errorf("member with status %v: got error %v, want an error that includes the status", s, err)

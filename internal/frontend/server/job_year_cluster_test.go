@@ -176,7 +176,7 @@ func (y *year) expire(s session.Ref) {
 }
 
 func (y *year) release(s session.Ref, name string, token uint64, outcome locktypes.Outcome) {
-	release := &locktable.Release{Request: locktable.Request{Session: s, Seq: 2}, Name: name, Token: token}
+	release := &locktable.Release{Session: s, Seq: 2, Name: name, Token: token}
 	y.send(release, locktypes.Options{Result: locktable.Result{Outcome: outcome}}, 0)
 	y.apply(&locktable.Close{Session: s})
 }

@@ -41,9 +41,9 @@ func TestJobStatuses(t *testing.T) {
 		start("tmp/late")
 		start("tmp/new")
 		cluster.propose(locktable.Encode(&locktable.Acquire{
-			Header:  locktable.Header{Options: &locktable.Options{Jobs: 1}},
-			Request: locktable.Request{Session: ref, Seq: seq + 1},
-			Names:   []string{"tmp/former prefix"}, Mode: locktable.Exclusive,
+			Options: &locktable.Options{Jobs: 1},
+			Session: ref, Seq: seq + 1,
+			Names: []string{"tmp/former prefix"}, Mode: locktable.Exclusive,
 		}))
 
 		b.send(&wire.ListJobs{ID: b.nextID()})

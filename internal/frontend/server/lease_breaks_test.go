@@ -16,8 +16,8 @@ func TestImmediateBreakNamesOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newRevocableHold(t)
 		h.cluster.propose(locktable.Encode(&locktable.Break{
-			Header: locktable.Header{For: &locktable.Account{Name: "ops"}},
-			Name:   "b", Token: h.token, By: "ann", Reason: "stuck", Now: true,
+			For:  &locktable.Account{Name: "ops"},
+			Name: "b", Token: h.token, By: "ann", Reason: "stuck", Now: true,
 		}))
 		late := h.cluster.connect(1)
 		late.send(&wire.KeepAlive{Session: h.ref, Number: 1})
@@ -40,8 +40,8 @@ func TestBrokenLeasesAreBounded(t *testing.T) {
 		for i := range uint64(maxBrokenLeases + 1) {
 			name, id := fmt.Sprint("lease/", i), wire.ID{1}
 			h.cluster.propose(locktable.Encode(&locktable.Acquire{
-				Request: locktable.Request{Session: h.ref, Seq: i + 2, Acked: i + 1},
-				Names:   []string{name}, Mode: locktable.Exclusive, LeaseID: id, LeaseTTL: time.Hour,
+				Session: h.ref, Seq: i + 2, Acked: i + 1,
+				Names: []string{name}, Mode: locktable.Exclusive, LeaseID: id, LeaseTTL: time.Hour,
 			}))
 			token := h.token + 1 + i
 			h.cluster.propose(locktable.Encode(&locktable.Break{Name: name, Token: token, By: "ann", Now: true}))

@@ -82,11 +82,9 @@ func TestValidationMatchesLockTable(t *testing.T) {
 					locktable.MaxLeaseTTL, locktable.MaxLeaseTTL+1)
 			}
 			code := apply(i+2, &locktable.Acquire{
-				Request: locktable.Request{
-					Session: tableRef,
-					Seq:     i + 1,
-					Acked:   i,
-				},
+				Session:   tableRef,
+				Seq:       i + 1,
+				Acked:     i,
 				Names:     m.Names,
 				Mode:      m.Mode,
 				Limit:     m.Limit,

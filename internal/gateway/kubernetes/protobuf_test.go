@@ -15,7 +15,7 @@ import (
 func exampleLease() *lease {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	return &lease{
-		typeMeta: typeMeta{Kind: leaseKind, APIVersion: groupVersion},
+		Kind: leaseKind, APIVersion: groupVersion,
 		Metadata: objectMeta{
 			Name: "job", Namespace: "ns", UID: "uid", ResourceVersion: "7", CreationTimestamp: at.Truncate(time.Second),
 			Labels: map[string]string{"b": "", "a": "1"}, Annotations: map[string]string{"note": "é"},

@@ -128,7 +128,7 @@ func (r *record) lease(n leaseName, token uint64) *lease {
 	}
 	id := sha256.Sum256(fmt.Appendf(nil, "%s %d", n.lock(), token))
 	return &lease{
-		typeMeta: typeMeta{Kind: leaseKind, APIVersion: groupVersion},
+		Kind: leaseKind, APIVersion: groupVersion,
 		Metadata: objectMeta{
 			Name:              n.name,
 			Namespace:         n.namespace,

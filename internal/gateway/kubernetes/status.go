@@ -69,11 +69,11 @@ func (s *statusError) isRetryable() bool {
 
 func newStatus(code int, reason, format string, args ...any) *statusError {
 	return &statusError{
-		typeMeta: typeMeta{Kind: "Status", APIVersion: "v1"},
-		Status:   "Failure",
-		Message:  fmt.Sprintf(format, args...),
-		Reason:   reason,
-		Code:     code,
+		Kind: "Status", APIVersion: "v1",
+		Status:  "Failure",
+		Message: fmt.Sprintf(format, args...),
+		Reason:  reason,
+		Code:    code,
 	}
 }
 

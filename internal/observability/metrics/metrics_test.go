@@ -249,14 +249,12 @@ func TestStateGauges(t *testing.T) {
 	ref := session.Ref{ID: session.ID{1}, Index: apply(&locktable.Open{ID: session.ID{1}, TTL: time.Minute}).Index}
 	for seq := range uint64(2) {
 		apply(&locktable.Acquire{
-			Request: locktable.Request{
-				Session: ref,
-				Seq:     seq + 1,
-			},
-			Names: []string{"x"},
-			Mode:  locktable.Exclusive,
-			Wait:  time.Hour,
-			Owner: seq,
+			Session: ref,
+			Seq:     seq + 1,
+			Names:   []string{"x"},
+			Mode:    locktable.Exclusive,
+			Wait:    time.Hour,
+			Owner:   seq,
 		})
 	}
 	self, other := raft.PeerID{Node: 1, Incarnation: 1}, raft.PeerID{Node: 2, Incarnation: 1}

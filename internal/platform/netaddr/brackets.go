@@ -32,11 +32,10 @@ func BracketHint(text string) string {
 // cutPort returns address without its last group, if that group is probably the port of an IPv6
 // host. A short group is more likely to be the end of a valid address.
 func cutPort(address string) (host string, hasPort bool) {
-	i := strings.LastIndex(address, ":")
-	if i < 0 {
+	host, port, ok := strings.CutLast(address, ":")
+	if !ok {
 		return address, false
 	}
-	host, port := address[:i], address[i+1:]
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || !IsIPv6(host) || (number < minLikelyPort && IsIPv6(address)) {
 		return address, false

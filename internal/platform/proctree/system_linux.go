@@ -75,20 +75,20 @@ func readProcess(pid int) (p process, ok bool) {
 		return p, false
 	}
 	_, rest, _ := strings.Cut(string(stat), "(")
-	end := strings.LastIndexByte(rest, ')') // the name may contain parentheses
-	if end < 0 {
+	name, rest, ok := strings.CutLast(rest, ")") // the name may contain parentheses
+	if !ok {
 		return p, false
 	}
 	const parent, group, session, faults, startTime, ignored = 1, 2, 3, 7, 19, 30
 	const threads = 17
-	fields := strings.Fields(rest[end+1:])
+	fields := strings.Fields(rest)
 	if len(fields) <= ignored {
 		return p, false
 	}
 	// The state is that of the main thread, which counts as a thread until the process is reaped.
 	isZombie := fields[0] == "Z"
 	hasExited := isZombie && (fields[threads] == "1" || fields[threads] == "0")
-	p = process{pid: pid, name: rest[:end], startTime: fields[startTime], pageFaults: fields[faults]}
+	p = process{pid: pid, name: name, startTime: fields[startTime], pageFaults: fields[faults]}
 	p.running = fields[0] == "R" || fields[0] == "D"
 	p.parent, _ = strconv.Atoi(fields[parent])
 	p.group, _ = strconv.Atoi(fields[group])

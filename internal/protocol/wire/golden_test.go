@@ -149,7 +149,7 @@ func TestLargestCommandFits(t *testing.T) {
 		Request: wire.Request{AckedWaits: ackedWaits}, Names: names, Value: value, Metadata: metadata,
 	})
 	data := locktable.Encode(&locktable.Acquire{
-		Request: locktable.Request{Seen: ackedWaits}, Names: names, Value: value, Metadata: metadata,
+		Seen: ackedWaits, Names: names, Value: value, Metadata: metadata,
 		Wait: locktable.Forever,
 	})
 	encodeFrame(t, &wire.Forward{Commands: []wire.Command{{Data: data}}})

@@ -36,13 +36,11 @@ func TestTopConsumers(t *testing.T) {
 		ref := session.Ref{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute, Metadata: metadata}).Index}
 		for seq := range uint64(10 * scanBatch) {
 			apply(&locktable.Acquire{
-				Request: locktable.Request{
-					Session: ref,
-					Seq:     seq + 1,
-					Acked:   seq,
-				},
-				Names: []string{fmt.Sprint("jobs/", seq)},
-				Mode:  locktable.Exclusive,
+				Session: ref,
+				Seq:     seq + 1,
+				Acked:   seq,
+				Names:   []string{fmt.Sprint("jobs/", seq)},
+				Mode:    locktable.Exclusive,
 			})
 		}
 		views := 0

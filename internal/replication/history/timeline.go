@@ -130,7 +130,7 @@ func (l *Log) Timeline(
 	if e := l.waits.byName[name]; e != nil {
 		ring, since = e.value.minuteRing, e.value.completeSince
 	} else if name != "" {
-		stats := lockStats{minuteRing: minuteRing{updatedAt: clock}}
+		stats := lockStats{updatedAt: clock}
 		l.backfill(&stats, name)
 		ring, since = stats.minuteRing, stats.completeSince
 	}

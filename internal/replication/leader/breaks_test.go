@@ -34,7 +34,7 @@ func TestBrokenHoldEnds(t *testing.T) {
 				}
 				ref := n.open(1, 0)
 				res, err := propose(n.leader, locktable.Encode(&locktable.Acquire{
-					Request: locktable.Request{Session: ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
+					Session: ref, Seq: 1, Names: []string{"a"}, Mode: locktable.Exclusive,
 				}))
 				if err != nil {
 					t.Fatal(err)
@@ -89,13 +89,11 @@ func TestEndBrokenProposalsAreLimited(t *testing.T) {
 	for i := range uint64(holds) {
 		name := fmt.Sprint(i)
 		token := apply(&locktable.Acquire{
-			Request: locktable.Request{
-				Session: ref,
-				Seq:     i + 1,
-				Acked:   i,
-			},
-			Names: []string{name},
-			Mode:  locktable.Exclusive,
+			Session: ref,
+			Seq:     i + 1,
+			Acked:   i,
+			Names:   []string{name},
+			Mode:    locktable.Exclusive,
 		}).Reply.Token
 		apply(&locktable.Break{Name: name, Token: token})
 	}

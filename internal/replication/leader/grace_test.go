@@ -28,7 +28,7 @@ func newHolder(t *testing.T, version uint64) *holder {
 	}
 	h := &holder{fakeNode: n, ref: n.open(1, 0)}
 	h.token = h.submit(&locktable.Acquire{
-		Request: locktable.Request{Session: h.ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
+		Session: h.ref, Seq: 1, Names: []string{"a"}, Mode: locktable.Exclusive,
 	}).Token
 	return h
 }

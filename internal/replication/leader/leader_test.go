@@ -246,13 +246,11 @@ func TestAbandonedWaiterEndsEarly(t *testing.T) {
 		acquire := func(ref session.Ref, seq uint64, name string, want locktable.Code) {
 			t.Helper()
 			res, err := propose(node.leader, locktable.Encode(&locktable.Acquire{
-				Request: locktable.Request{
-					Session: ref,
-					Seq:     seq,
-				},
-				Names: []string{name},
-				Mode:  locktable.Exclusive,
-				Wait:  locktable.Forever,
+				Session: ref,
+				Seq:     seq,
+				Names:   []string{name},
+				Mode:    locktable.Exclusive,
+				Wait:    locktable.Forever,
 			}))
 			if err != nil || res.Outcome.Reply.Code != want {
 				t.Fatalf("acquire %s: got unexpected result %+v, %v", name, res, err)
@@ -370,13 +368,11 @@ func TestTicksCompleteUnfinishedWork(t *testing.T) {
 		for i := range uint64(holds) {
 			name := string([]byte{'a' + byte(i%26), 'a' + byte(i/26%26), 'a' + byte(i/676)})
 			_, err := propose(node.leader, locktable.Encode(&locktable.Acquire{
-				Request: locktable.Request{
-					Session: ref,
-					Seq:     i + 1,
-					Acked:   i,
-				},
-				Names: []string{name},
-				Mode:  locktable.Exclusive,
+				Session: ref,
+				Seq:     i + 1,
+				Acked:   i,
+				Names:   []string{name},
+				Mode:    locktable.Exclusive,
 			}))
 			if err != nil {
 				t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 // newLease returns a request for a lease on name, with the sequence number as its ID.
 func newLease(ref session.Ref, seq uint64, name string, ttl time.Duration) *locktable.Acquire {
 	return &locktable.Acquire{
-		Request: locktable.Request{Session: ref, Seq: seq, Acked: seq - 1}, Names: []string{name},
+		Session: ref, Seq: seq, Acked: seq - 1, Names: []string{name},
 		Mode: locktable.Exclusive, LeaseID: session.ID{byte(seq)}, LeaseTTL: ttl,
 	}
 }

@@ -28,7 +28,7 @@ type changeSet struct {
 func (s changeSet) encode() checkpoint.ChangeSet {
 	c := s.changes
 	out := checkpoint.ChangeSet{
-		Head:    checkpoint.Head{SnapshotMeta: s.meta, Meta: c.Meta, Hash: c.Hash, Count: c.Count},
+		SnapshotMeta: s.meta, Meta: c.Meta, Hash: c.Hash, Count: c.Count,
 		Records: make([]checkpoint.Record, len(c.Records)),
 	}
 	for i, record := range c.Records {

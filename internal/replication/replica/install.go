@@ -93,8 +93,8 @@ func (r *Replica) bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	meta := raft.SnapshotMeta{
-		Position: raft.Position{Index: r.meta.Index + 1, Term: r.meta.Term + 1},
-		Config:   cloneConfig(config),
+		Index: r.meta.Index + 1, Term: r.meta.Term + 1,
+		Config: cloneConfig(config),
 	}
 	meta.Config.Index = meta.Index
 	applied, err := r.table.Apply(uint64(meta.Index), uint64(meta.Term), locktable.Encode(cmd))

@@ -15,12 +15,10 @@ import (
 func toChangeSet(c locktable.Changes) checkpoint.ChangeSet {
 	position := raft.Position{Index: raft.Index(c.Index), Term: raft.Term(c.Term)}
 	s := checkpoint.ChangeSet{
-		Head: checkpoint.Head{
-			SnapshotMeta: raft.SnapshotMeta{Position: position, Config: config(1)},
-			Meta:         c.Meta,
-			Hash:         c.Hash,
-			Count:        c.Count,
-		},
+		Position: position, Config: config(1),
+		Meta:  c.Meta,
+		Hash:  c.Hash,
+		Count: c.Count,
 	}
 	for _, r := range c.Records {
 		s.Records = append(s.Records, checkpoint.Record(r))

@@ -55,13 +55,11 @@ func (m *model) apply(index raft.Index, records ...checkpoint.Record) checkpoint
 	}
 	meta := fmt.Sprintf("meta of %d", index)
 	m.head = checkpoint.Head{
-		SnapshotMeta: raft.SnapshotMeta{
-			Position: raft.Position{Index: index, Term: raft.Term(1 + index/10)},
-			Config:   config(1 + index/7),
-		},
-		Meta:  []byte(meta),
-		Hash:  m.sum.Plus(digest(string(checkpoint.MetaKey), meta)),
-		Count: len(m.records),
+		Index: index, Term: raft.Term(1 + index/10),
+		Config: config(1 + index/7),
+		Meta:   []byte(meta),
+		Hash:   m.sum.Plus(digest(string(checkpoint.MetaKey), meta)),
+		Count:  len(m.records),
 	}
 	return checkpoint.ChangeSet{Head: m.head, Records: records}
 }

@@ -206,8 +206,7 @@ func (c *copier) write(ctx context.Context, t tier, frames []frame) (isKept bool
 	for i := range frames {
 		data = appendFrame(data, &frames[i])
 	}
-	seg := segment{tier: t, isCopy: true, index: new(segmentIndex).with(frames)}
-	seg.Size = int64(len(data))
+	seg := segment{tier: t, isCopy: true, index: new(segmentIndex).with(frames), Size: int64(len(data))}
 	seg.Modified = time.Unix(seg.index.extent().to/int64(time.Second)+1, 0) // as in the file name
 	start := time.Now()
 	if err := c.store.inWriter(ctx, func(w *writer) error { return w.addCopy(&seg, data) }); err != nil {

@@ -184,7 +184,7 @@ func (w *writer) writeFrames(t tier) (more bool, err error) {
 		now.Sub(w.startedAt[t]) >= s.opts.Retention/segmentsPerRetention
 	if isNew {
 		w.seq++
-		seg, w.startedAt[t] = segment{FileInfo: FileInfo{Name: fileName(t.String(), w.seq)}, tier: t}, now
+		seg, w.startedAt[t] = segment{Name: fileName(t.String(), w.seq), tier: t}, now
 	}
 	w.buffer = w.buffer[:0]
 	n, durable := 0, false

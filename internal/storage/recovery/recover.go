@@ -54,7 +54,7 @@ func Recover(ctx context.Context, o RecoverOptions) (_ nodetypes.Recovery, err e
 	}
 	r := &recovery{
 		opts:    o,
-		staging: staging{dataDir: resolveLinks(o.DataDir), purpose: "recovery", crashHook: o.crashHook},
+		dataDir: resolveLinks(o.DataDir), purpose: "recovery", crashHook: o.crashHook,
 	}
 	if legacyDir := r.dataDir + legacySuffix; hasIdentity(legacyDir) && !hasIdentity(r.dataDir) && !r.interrupted() {
 		err = r.resumeLegacy(legacyDir)

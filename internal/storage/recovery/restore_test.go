@@ -80,13 +80,13 @@ func populate(t *testing.T, nodes []*barenode.Node) (ref session.Ref, lock, leas
 		t,
 		nodes,
 		&locktable.Acquire{
-			Request: locktable.Request{Session: ref, Seq: 1},
-			Names:   []string{"lock"},
-			Mode:    locktable.Exclusive,
+			Session: ref, Seq: 1,
+			Names: []string{"lock"},
+			Mode:  locktable.Exclusive,
 		},
 	)
 	leaseReply := barenode.Propose(t, nodes, &locktable.Acquire{
-		Request: locktable.Request{Session: ref, Seq: 2}, Names: []string{"lease"}, Mode: locktable.Exclusive,
+		Session: ref, Seq: 2, Names: []string{"lease"}, Mode: locktable.Exclusive,
 		LeaseID: session.ID{9}, LeaseTTL: leaseTTL,
 	})
 	if lockReply.Code != locktable.Granted || leaseReply.Code != locktable.Granted {
@@ -124,9 +124,9 @@ func TestRestoreCreatesNewCluster(t *testing.T) {
 			t,
 			nodes,
 			&locktable.Acquire{
-				Request: locktable.Request{Session: lateSession, Seq: 1},
-				Names:   []string{"later"},
-				Mode:    locktable.Exclusive,
+				Session: lateSession, Seq: 1,
+				Names: []string{"later"},
+				Mode:  locktable.Exclusive,
 			},
 		)
 		oldID := nodes[0].Bootstrap.Identity.Cluster()
@@ -150,7 +150,7 @@ func TestRestoreCreatesNewCluster(t *testing.T) {
 			}
 		}
 		reply := barenode.Propose(t, nodes,
-			&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock})
+			&locktable.Release{Session: ref, Seq: 3, Name: "lock", Token: lock})
 		if reply.Code != locktable.SessionUnknown {
 			t.Errorf("release by a session of the old cluster = %v, want SessionUnknown", reply.Code)
 		}
@@ -446,7 +446,7 @@ func TestSingleNodeRebuildsCorruptCheckpoint(t *testing.T) {
 	}
 	node.MustStart(t)
 	reply := barenode.Propose(t, []*barenode.Node{node},
-		&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock})
+		&locktable.Release{Session: ref, Seq: 3, Name: "lock", Token: lock})
 	if reply.Code != locktable.OK {
 		t.Errorf("release of a lock acquired before the corruption = %+v, want OK", reply)
 	}

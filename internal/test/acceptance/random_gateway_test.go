@@ -128,8 +128,8 @@ func (c *gatewayClient) rely(action string, token uint64, until time.Time) {
 	}
 	c.hold = &httpHold{deadline: until}
 	c.oracle.register(&claim{
-		request: request{names: []string{c.name}, mode: client.ModeExclusive, prevToken: max(c.minToken, 1) - 1},
-		hold:    c.hold, token: token, slot: -1, ttl: c.maxKeyTTL + c.gatewayTimeout,
+		names: []string{c.name}, mode: client.ModeExclusive, prevToken: max(c.minToken, 1) - 1,
+		hold: c.hold, token: token, slot: -1, ttl: c.maxKeyTTL + c.gatewayTimeout,
 		host: fmt.Sprintf("%s (%s in %v)", c.identity, action, time.Since(c.sentAt)),
 	})
 }

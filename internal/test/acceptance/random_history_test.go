@@ -150,7 +150,7 @@ func (b *httpHistory) decode() client.History {
 	}
 	for _, r := range b.Holds {
 		hold := client.HoldRecord{
-			Person: client.Person{Identity: r.Identity}, Name: r.Name, Token: r.Token, Mode: r.mode(),
+			Identity: r.Identity, Name: r.Name, Token: r.Token, Mode: r.mode(),
 			Origin: client.Origin(r.httpOrigin), Began: time.UnixMilli(r.BeganMS), BeganEstimated: r.BeganEstimated,
 			Waited: time.Duration(r.WaitedMS) * time.Millisecond, Break: r.Break,
 			WaitKnown: !r.WaitUnknown, Result: decodeResult(r.Outcome, r.ExitCode, r.Message), Retained: r.Retained,
@@ -172,7 +172,7 @@ func (b *httpHistory) decode() client.History {
 	}
 	for _, r := range b.FailedWaits {
 		h.FailedWaits = append(h.FailedWaits, client.FailedWait{
-			Person: client.Person{Identity: r.Identity}, Name: r.Name, Mode: r.mode(), Outcome: r.Outcome,
+			Identity: r.Identity, Name: r.Name, Mode: r.mode(), Outcome: r.Outcome,
 			Origin: client.Origin(r.httpOrigin), Began: time.UnixMilli(r.BeganMS), Ended: time.UnixMilli(r.EndedMS),
 		})
 	}

@@ -165,8 +165,8 @@ func (u *keyUser) put(ctx context.Context, condition func(gateway.Key) bool) boo
 	u.value, u.ttl, u.hold, u.claims = value, ttl, hold, nil
 	for _, name := range u.keyNames {
 		c := &claim{
-			request: request{names: []string{name}, mode: client.ModeExclusive, isLease: true, prevToken: prevToken},
-			hold:    hold, host: u.caller.Identity, token: tx.Token(name), slot: -1, ttl: maxLeaseTTL,
+			names: []string{name}, mode: client.ModeExclusive, isLease: true, prevToken: prevToken,
+			hold: hold, host: u.caller.Identity, token: tx.Token(name), slot: -1, ttl: maxLeaseTTL,
 		}
 		u.claims = append(u.claims, c)
 		u.oracle.register(c)

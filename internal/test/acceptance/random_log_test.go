@@ -284,7 +284,7 @@ func (o *oracle) recordGrant(e *locktable.Event, host string, at moment) {
 			isCandidate: metadata.Candidate,
 			isFinished:  metadata.Finished,
 			start:       at,
-			work:        work{startedAt: o.latest},
+			startedAt:   o.latest,
 		}
 		o.grants[e.Token] = g
 	}

@@ -28,8 +28,8 @@ type restartLoad struct {
 func startRestartLoad(t *testing.T, c *testcluster.Cluster, seed uint64, ttl time.Duration) *restartLoad {
 	t.Helper()
 	s := &restartLoad{
-		exclusionChecker: exclusionChecker{t: t, held: map[string][]*client.Lock{}, lastToken: map[string]uint64{}},
-		client:           dialFrom(t, c, "steady", ttl),
+		t: t, held: map[string][]*client.Lock{}, lastToken: map[string]uint64{},
+		client: dialFrom(t, c, "steady", ttl),
 	}
 	s.lock = mustLock(t, s.client, "kept")
 	lease, err := s.client.AcquireLease(t.Context(), "leased", 24*time.Hour)

@@ -165,8 +165,8 @@ func NewTrio() *Trio {
 func (c *Trio) Config(i int) Config {
 	host := c.Net.Host(c.Members[i].Name)
 	return Config{
-		IdentityConfig: nodestore.IdentityConfig{Name: c.Members[i].Name, ClusterName: "lockd", Members: c.Members},
-		ListenRaft:     c.Members[i].Raft, Dial: host.Dial, TokenFloor: 1 << 30,
+		Name: c.Members[i].Name, ClusterName: "lockd", Members: c.Members,
+		ListenRaft: c.Members[i].Raft, Dial: host.Dial, TokenFloor: 1 << 30,
 		Listen: func(_ context.Context, address string) (net.Listener, error) { return host.Listen(address) },
 	}
 }
@@ -232,7 +232,7 @@ func OnDisk(t *testing.T, dir string) *Node {
 	}
 	n := &Node{}
 	if err := n.Open(Config{
-		IdentityConfig: nodestore.IdentityConfig{Name: "n1", ClusterName: "lockd"}, ListenRaft: "127.0.0.1:0",
+		Name: "n1", ClusterName: "lockd", ListenRaft: "127.0.0.1:0",
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		},

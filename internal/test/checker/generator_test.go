@@ -103,7 +103,7 @@ func newGenerator(t testing.TB, seed uint64, clients, keys int) *generator {
 }
 
 func (g *generator) recordEntry(command []byte) {
-	e := Entry{Entry: lockd.Entry{Index: g.index, Term: 1, Command: command, Token: g.table.Counter()}, At: g.now}
+	e := Entry{Index: g.index, Term: 1, Command: command, Token: g.table.Counter(), At: g.now}
 	hash, _ := g.table.Hash()
 	binary.BigEndian.PutUint64(e.Hash[:8], hash[0])
 	binary.BigEndian.PutUint64(e.Hash[8:], hash[1])

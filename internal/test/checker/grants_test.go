@@ -16,12 +16,12 @@ func TestDelayedDuplicateOpen(t *testing.T) {
 	tier.Full(t)
 	ref, ok := session.Ref{ID: session.ID{1}, Index: 10}, wire.Outcome{Code: wire.OK}
 	rp := &replayer{
-		log:         []Entry{{Entry: lockd.Entry{Index: 20}}},
+		log:         []Entry{{Index: 20}},
 		sessionEnds: map[session.Ref]sessionEnd{ref: {offset: 0}},
 	}
 	for secondIndex, allowed := range map[uint64]bool{10: true, 15: false, 25: true} {
 		open := &request{
-			commandKey: commandKey{kind: wire.TypeOpen, id: ref.ID}, message: &wire.Open{Session: ref.ID},
+			kind: wire.TypeOpen, id: ref.ID, message: &wire.Open{Session: ref.ID},
 			responses: []response{{index: ref.Index, outcome: ok}, {index: secondIndex, outcome: ok}},
 		}
 		r := &report{countByCheck: map[string]int{}}
@@ -41,7 +41,7 @@ func TestSkippedTokensAreNotGrants(t *testing.T) {
 	g.startClient(c)
 	g.apply(c.idleAt, &locktable.RaiseTokens{Seed: g.table.Counter() + 1000})
 	token := g.apply(g.now, &locktable.Acquire{
-		Request: locktable.Request{Session: c.ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
+		Session: c.ref, Seq: 1, Names: []string{"a"}, Mode: locktable.Exclusive,
 	}).Token
 	rp := replay(g.run(0).appliedLogs[0].Entries, &traffic{}, &report{countByCheck: map[string]int{}})
 	if len(rp.grants) != 1 || rp.grants[token] == nil {

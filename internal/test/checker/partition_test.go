@@ -88,7 +88,7 @@ func (p *partitionRun) addOperation(o Operation) {
 // addEntry appends a log entry. The arguments are the times at which it is applied by the first
 // node, by the majority and by the minority.
 func (p *partitionRun) addEntry(first, majority, minority int64) {
-	e := Entry{Entry: lockd.Entry{Index: uint64(len(p.rp.log) + 1), Term: 1}, At: atMillis(first)}
+	e := Entry{Index: uint64(len(p.rp.log) + 1), Term: 1, At: atMillis(first)}
 	p.rp.log = append(p.rp.log, e)
 	for i, a := range p.appliedLogs {
 		if e.At = atMillis(majority); i < 2 {

@@ -27,7 +27,7 @@ func TestKeepAliveMustFollowRevocation(t *testing.T) {
 		c := g.clients[0]
 		g.startClient(c)
 		token := g.apply(c.idleAt, &locktable.Acquire{
-			Request: locktable.Request{Session: c.ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
+			Session: c.ref, Seq: 1, Names: []string{"a"}, Mode: locktable.Exclusive,
 		}).Token
 		g.apply(g.now, &locktable.Break{Name: "a", Token: token, Now: true})
 		revoked := &wire.Revoked{Session: c.ref, Name: "a", Token: token, EndReason: locktypes.Broken, Index: g.index}

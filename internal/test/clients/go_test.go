@@ -593,7 +593,7 @@ func (d *goDriver) watch(ctx context.Context, r clients.Request) error {
 			Value:     string(e.Value),
 			Revision:  e.Revision.String(),
 			Origin:    origin(e.Origin),
-			Operator:  clients.Operator{By: e.By, ByAccount: e.ByAccount, Reason: e.Reason},
+			By:        e.By, ByAccount: e.ByAccount, Reason: e.Reason,
 		}, nil)
 	}
 	return nil

@@ -75,10 +75,10 @@ func Mount(t testing.TB, backingDir string) *FS {
 	}
 	f := &FS{Dir: t.TempDir()}
 	data := &fs.LoopbackRoot{Path: backingDir, Dev: s.Dev}
-	root := &node{LoopbackNode: fs.LoopbackNode{RootData: data}, fs: f}
+	root := &node{RootData: data, fs: f}
 	data.RootNode = root
 	server, err := fs.Mount(f.Dir, root,
-		&fs.Options{MountOptions: fuse.MountOptions{DirectMount: true, FsName: "faultfs", MaxWrite: 1 << 20}})
+		&fs.Options{DirectMount: true, FsName: "faultfs", MaxWrite: 1 << 20})
 	if err != nil {
 		t.Fatalf("mount FUSE file system: %v", err)
 	}

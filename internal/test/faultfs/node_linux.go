@@ -18,7 +18,7 @@ type node struct {
 
 // WrapChild wraps child inodes, so that faults apply to the whole tree.
 func (n *node) WrapChild(context.Context, fs.InodeEmbedder) fs.InodeEmbedder {
-	return &node{LoopbackNode: fs.LoopbackNode{RootData: n.RootData}, fs: n.fs}
+	return &node{RootData: n.RootData, fs: n.fs}
 }
 
 // Open opens the file and returns a handle that injects faults.

@@ -93,7 +93,7 @@ func (m *Model) isNeedlessReport(a *locktable.Acquire, c claim) bool {
 		return false
 	}
 	start := cmp.Or(a.Options.StartedAt, a.Options.UnixMilli)
-	return m.verdict(a.Names[0], claim{Period: locktable.Period{Start: start, End: start + 1}}) == locktable.Skipped
+	return m.verdict(a.Names[0], claim{Start: start, End: start + 1}) == locktable.Skipped
 }
 
 // checkRun returns the reply to a run that is neither granted nor queued, or 0.
@@ -264,6 +264,6 @@ func (m *Model) claimOldRun(h *hold) {
 		return
 	}
 	end := h.releasedAt + millis(max(h.minHoldEnd-m.clock, time.Millisecond))
-	h.claim = claim{isRun: true, Period: locktable.Period{Start: h.releasedAt - age, End: end}}
+	h.claim = claim{isRun: true, Start: h.releasedAt - age, End: end}
 	h.minHoldEnd = 0
 }

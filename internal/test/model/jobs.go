@@ -84,7 +84,7 @@ func (m *Model) markJob(i int, name string, mode locktable.Mode, o *locktable.Op
 		m.importSuccess(name, c)
 		m.adoptRun(name)
 	}
-	j := cmp.Or(m.jobs[name], &job{Job: Job{Name: name}})
+	j := cmp.Or(m.jobs[name], &job{Name: name})
 	m.jobs[name] = j
 	if o.Every != "" && (o.Every != j.Schedule || c.Start < j.Since) {
 		j.Since = c.Start

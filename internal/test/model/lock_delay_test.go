@@ -32,11 +32,11 @@ func TestLockDelaysEndingTogether(t *testing.T) {
 	}
 	acquire := func(ref session.Ref, wait, delay time.Duration, names ...string) locktable.Command {
 		return &locktable.Acquire{
-			Request: locktable.Request{Session: ref, Seq: 1},
-			Names:   names,
-			Mode:    locktable.Exclusive,
-			Wait:    wait,
-			Delay:   delay,
+			Session: ref, Seq: 1,
+			Names: names,
+			Mode:  locktable.Exclusive,
+			Wait:  wait,
+			Delay: delay,
 		}
 	}
 	first, second, third := open(1), open(2), open(3)

@@ -81,7 +81,7 @@ func (h *history) fillLedger(t *rapid.T) {
 		o.StartedAt = o.UnixMilli - uint64(age.Milliseconds())
 		setSchedule(o, h.periodLength, o.StartedAt)
 		h.apply(t, &locktable.Acquire{
-			Header: locktable.Header{Options: o}, Request: h.request(t),
+			Options: o, Request: h.request(t),
 			Names: []string{"a"}, Mode: locktable.Exclusive,
 		})
 	}

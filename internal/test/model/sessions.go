@@ -57,7 +57,7 @@ func (m *Model) open(c *locktable.Open) locktable.Reply {
 			}
 		}
 		s = &sessionState{
-			Params:  session.Params{Life: session.Ref{ID: c.ID, Index: m.index}, TTL: c.TTL, Grace: c.Grace},
+			Life: session.Ref{ID: c.ID, Index: m.index}, TTL: c.TTL, Grace: c.Grace,
 			results: map[uint64]result{}, holds: map[uint64]*hold{}, waiters: map[uint64]*waiter{},
 		}
 		m.assignAccount(s, c.For)

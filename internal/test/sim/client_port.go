@@ -90,7 +90,7 @@ func newClientPort(n *server) clientPort {
 		byConn:            map[*conn]*clientConn{},
 		subscribers:       map[session.ID][]*clientConn{},
 		forwardedCommands: map[uint64]*command{},
-		keepAliveBatcher:  keepAliveBatcher{batches: map[uint64]*batch{}, lastFlush: n.now - digestInterval},
+		batches:           map[uint64]*batch{}, lastFlush: n.now - digestInterval,
 	}
 }
 

@@ -18,11 +18,11 @@ import (
 const remoteHost = "192.0.2.1"
 
 func newTestClient(tlsConfig *tls.Config) *Client {
-	return &Client{Options: Options{
+	return &Client{
 		Timeout:    time.Minute,
 		TLSConfig:  func() (*tls.Config, error) { return tlsConfig, nil },
 		Credential: func() ([]byte, error) { return nil, nil },
-	}}
+	}
 }
 
 func TestKeyIsNotSentToAnotherMachineInPlaintext(t *testing.T) {

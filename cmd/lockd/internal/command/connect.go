@@ -177,7 +177,7 @@ const CloseTimeout = 3 * time.Second
 
 // NewAdminClient returns a client for the nodes' HTTP ports. It does not use the network.
 func (c *Context) NewAdminClient() *adminclient.Client {
-	return &adminclient.Client{Options: adminclient.Options{
+	return &adminclient.Client{
 		Endpoints: adminclient.Flag[[]string]{
 			Value: c.Endpoints(), IsSet: c.Flags.IsSet("endpoints"), OnCommandLine: c.IsOnCommandLine("endpoints"),
 		},
@@ -194,7 +194,7 @@ func (c *Context) NewAdminClient() *adminclient.Client {
 		Credential:    c.credential,
 		Logf:          c.Infof,
 		UsageErrorf:   c.UsageErrorf,
-	}}
+	}
 }
 
 // SecurityEnv returns the TLS and credential flags as environment variables, so that a nested lockd

@@ -39,7 +39,7 @@ type Commands func(p *Program) []*cli.Command
 // NewProgram returns a program that consists of the given commands.
 func NewProgram(commands Commands, stdin *os.File, stdout, stderr io.Writer) *Program {
 	return &Program{
-		Printer: output.Printer{Stdout: stdout, Stderr: stderr}, Stdin: stdin,
+		Stdout: stdout, Stderr: stderr, Stdin: stdin,
 		Version: buildinfo.Read().Version, Host: Host{Dial: new(net.Dialer).DialContext}, commands: commands,
 	}
 }

@@ -36,9 +36,9 @@ func TestBrokenLinksAreNotALostQuorum(t *testing.T) {
 func TestBootstrapSettingsOfMembersAreReported(t *testing.T) {
 	r := &Report{}
 	r.CheckBootstrapSettings(&lockd.ClusterHealth{Servers: []lockd.ServerHealth{
-		{Name: "n1", MemberReport: lockd.MemberReport{CreatesCluster: "bootstrap_expect"}},
+		{Name: "n1", CreatesCluster: "bootstrap_expect"},
 		{Name: "n2"},
-		{Name: "n3", MemberReport: lockd.MemberReport{CreatesCluster: "initial_cluster"}},
+		{Name: "n3", CreatesCluster: "initial_cluster"},
 	}})
 	checkFinding(t, "n1", r, "bootstrap", Warning, "bootstrap_expect is still set on n1;")
 	checkFinding(t, "n3", r, "bootstrap", Warning, "initial_cluster is still set on n3;")
@@ -52,7 +52,7 @@ func TestHealthAdviceAgreesWithOtherFindings(t *testing.T) {
 			t.Errorf("no quorum, disk %q: got %q, want the advice to keep the data", disk, got)
 		}
 	}
-	h = &lockd.ClusterHealth{Servers: []lockd.ServerHealth{{MemberReport: lockd.MemberReport{ReloadError: "bad key"}}}}
+	h = &lockd.ClusterHealth{Servers: []lockd.ServerHealth{{ReloadError: "bad key"}}}
 	if got := HealthAdvice(h); !strings.HasPrefix(got, "first fix the files") {
 		t.Errorf("failed reload: got %q, want the advice to fix the files before a restart", got)
 	}

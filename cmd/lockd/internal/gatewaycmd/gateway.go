@@ -113,7 +113,7 @@ func runGateway(ctx context.Context, c *command.Context) error {
 	if err != nil {
 		return err
 	}
-	d := &gatewayDaemon{Service: service.Service{Context: c}, settings: settings}
+	d := &gatewayDaemon{Context: c, settings: settings}
 	return service.WithListenHint(d.run(ctx))
 }
 

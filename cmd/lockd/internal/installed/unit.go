@@ -63,7 +63,7 @@ func Read(root, name string) (*Unit, error) {
 	if !runsSelf {
 		return nil, nil
 	}
-	u := &Unit{Environment: config.Environment{Dir: "/", Variables: map[string]config.Variable{}}}
+	u := &Unit{Dir: "/", Variables: map[string]config.Variable{}}
 	return u, errors.Join(append(errs, u.apply(directives))...)
 }
 

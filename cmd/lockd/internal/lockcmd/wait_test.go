@@ -25,7 +25,7 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 	lock := client.LockInfo{
 		Name:    "a",
 		Held:    1,
-		Holders: []client.Holder{{Person: client.Person{Identity: "db1:7"}, Since: time.Minute}},
+		Holders: []client.Holder{{Identity: "db1:7", Since: time.Minute}},
 	}
 	for _, test := range []struct {
 		explanation client.Explanation
@@ -81,8 +81,8 @@ func TestWaitStatusKeepsEstimateAt80Columns(t *testing.T) {
 	tier.System(t)
 	const width = 80 - waitLabelWidth
 	h := client.Holder{
-		Person: client.Person{Identity: "nightly-report-7d9f8c6b5-x2x9k.batch.svc.cluster.local:1-3fa9c2"},
-		Since:  time.Minute, Liveness: client.Liveness{State: client.LivenessConnected},
+		Identity: "nightly-report-7d9f8c6b5-x2x9k.batch.svc.cluster.local:1-3fa9c2",
+		Since:    time.Minute, Liveness: client.Liveness{State: client.LivenessConnected},
 	}
 	e := client.Explanation{
 		Obstacle: client.ObstacleHeld,

@@ -32,8 +32,10 @@ func snapshot(t *testing.T, cluster byte, index uint64) []byte {
 	_, err := table.Apply(1, 1, command)
 	must(t, err)
 	changes := table.Cut()
-	head := checkpoint.Head{Meta: changes.Meta, Hash: changes.Hash, Count: changes.Count}
-	head.Position = raft.Position{Index: raft.Index(index), Term: 1}
+	head := checkpoint.Head{
+		Meta: changes.Meta, Hash: changes.Hash, Count: changes.Count,
+		Position: raft.Position{Index: raft.Index(index), Term: 1},
+	}
 	head.Config.Voters = []raft.Peer{{ID: raft.PeerID{Node: 1, Incarnation: 1}, Address: "n1:7401"}}
 	store := checkpoint.OpenMemory(new(checkpoint.Media))
 	must(t, store.Load(func(checkpoint.Record) error { return nil }))

@@ -72,7 +72,7 @@ func New[T any](dispatch func(T, Ticket[T])) *Queue[T] { return &Queue[T]{dispat
 // It dispatches the item immediately if the limits allow it. Every item requires a call to
 // [Queue.Done] with its ticket.
 func (q *Queue[T]) Push(group string, flow *Flow[T], value T, size int, now time.Time) {
-	it := item[T]{value: value, group: group, Ticket: Ticket[T]{flow: flow, cost: size + itemOverhead}}
+	it := item[T]{value: value, group: group, flow: flow, cost: size + itemOverhead}
 	q.mu.Lock()
 	q.now = now
 	q.recordActivityLocked(flow)

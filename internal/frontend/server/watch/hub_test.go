@@ -328,8 +328,8 @@ func TestStateIncludesBreaksAndSlotLimits(t *testing.T) {
 	l := newTestLeader()
 	l.propose(t, &locktable.Upgrade{Version: locktable.MaxVersion})
 	grant := l.propose(t, &locktable.Acquire{
-		Request: locktable.Request{Session: l.openSession(t, session.ID{1}), Seq: 1},
-		Names:   []string{"gpu"}, Mode: locktable.Slot, Limit: 2, Owner: 1,
+		Session: l.openSession(t, session.ID{1}), Seq: 1,
+		Names: []string{"gpu"}, Mode: locktable.Slot, Limit: 2, Owner: 1,
 	})
 	l.propose(t, &locktable.SetSlots{Name: "gpu", Limit: 3})
 	l.propose(t, &locktable.Break{Name: "gpu", Token: grant.Token, By: "ops", Reason: "stuck", Grace: time.Hour})
@@ -359,12 +359,12 @@ func TestResyncDoesNotMixStates(t *testing.T) {
 	n := newTestNode()
 	n.batchBytes = 1
 	n.installSnapshot(t, l.table)
-	c := &testClient{pattern: pattern{prefix: true}, leader: l}
+	c := &testClient{prefix: true, leader: l}
 	c.connect(n)
 	for len(c.state) == 0 {
 		c.receive(t)
 	}
-	l.propose(t, &locktable.Release{Request: locktable.Request{Session: ref, Seq: 10}, Name: "a", Token: 1})
+	l.propose(t, &locktable.Release{Session: ref, Seq: 10, Name: "a", Token: 1})
 	n.table = l.table
 	for c.receive(t) {
 		continue
