@@ -42,10 +42,13 @@ func (t *Telemetry) useEndpoint(signal string, names []string, isMinor bool) (us
 			isMinor)
 		return slices.DeleteFunc(names, func(name string) bool { return name == "otlp" }), func() {}
 	}
-	// The log exporters read only the scheme of a URL, and working configurations depend on that.
-	if signal == "LOGS" && insecure == "false" && strings.HasPrefix(e.url, "http://") {
+	switch address, isPlain := strings.CutPrefix(e.url, "http://"); {
+	case !isPlain || e.isInsecure:
+	case signal == "LOGS": // Working configurations depend on plaintext here.
 		t.addError(fmt.Errorf("logs are exported without TLS, although %s is false: use an https URL in %s",
 			insecureVariable, variable), isMinor)
+	default:
+		e.url = "https://" + address // The SDK ignores INSECURE if the URL has such a scheme.
 	}
 	general := e.url
 	if variable != otlpPrefix+"ENDPOINT" {
