@@ -47,7 +47,7 @@ test("the program never contains code or arguments", (t) => {
     execFileSync(process.execPath, [...args, "/secret"], { input: PRINT_PROGRAM, encoding: "utf8" })
       .trim()
       .split("\n")
-      .at(-1);
+      .at(0);
   assert.equal(program(script), "nightly.js");
   assert.equal(program(script, "-e"), "nightly.js");
   const url = JSON.stringify(`data:text/javascript,${encodeURIComponent(PRINT_PROGRAM)}`);
