@@ -49,6 +49,9 @@ var lockdClock unsafe.Pointer
 
 type lockdState struct{ base, offset, drifted, prevDrift, drift, wall int64 }
 
+//go:linkname lockdSystemTime
+func lockdSystemTime() int64 { return nanotime1() }
+
 //go:linkname lockdTotalDrift
 //go:nosplit
 func lockdTotalDrift(s *lockdState, mono int64) int64 {

@@ -34,7 +34,7 @@ func totalDrift(s *state, mono int64) int64
 //go:linkname runtimeClock runtime.lockdClock
 var runtimeClock unsafe.Pointer
 
-//go:linkname systemTime runtime.nanotime1
+//go:linkname systemTime runtime.lockdSystemTime
 func systemTime() int64
 
 var setMu sync.Mutex // serializes calls to Set
