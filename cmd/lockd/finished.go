@@ -13,10 +13,10 @@ import (
 )
 
 // This file looks up how a job ended, for the commands whose own query does not report that. Each
-// lookup only adds an explanation, so it has no result if it fails or is slow.
+// lookup only adds an explanation, so it has no result if it fails.
 
 const (
-	// lookupTimeout is the maximum duration of a lookup.
+	// lookupTimeout limits a lookup, except in "lockd why", whose purpose is the explanation.
 	lookupTimeout = 500 * time.Millisecond
 	// maxPreviousHoldAge is how far back the search for the previous hold of a free lock goes.
 	maxPreviousHoldAge = 24 * time.Hour
@@ -47,14 +47,14 @@ func describeFinished(h client.Holder) string {
 // has the previous hold of such a lock.
 func lookUpPreviousHold(ctx context.Context, cl *client.Client, name string) string {
 	q := client.HistoryQuery{Name: name, Since: time.Now().Add(-maxPreviousHoldAge), Limit: 1}
-	h := lookUpHistory(ctx, cl, q)
+	h, _ := cl.QueryHistory(ctx, q)
 	isShared := func(r client.HoldRecord) bool { return r.Mode != client.ModeExclusive }
 	if !slices.ContainsFunc(h.Holds, isShared) {
 		return describeLastHold(name, h)
 	}
 	// As in a grant, the unfinished work of the last writer takes precedence.
 	q.Limit = client.MaxHistoryLimit
-	writers := lookUpHistory(ctx, cl, q)
+	writers, _ := cl.QueryHistory(ctx, q)
 	writers.Holds = slices.DeleteFunc(writers.Holds, isShared)
 	return cmp.Or(describeLastHold(name, writers), describeLastHold(name, h))
 }

@@ -114,6 +114,19 @@ func TestShowAndWhyMentionUnfinishedRun(t *testing.T) {
 	checkOutput(t, endpoint, "show fixed", exit.Failure, `no holders or waiters\n$`)
 }
 
+func TestWhyReportsFailureOverSlowNetwork(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := startCurrentServer(t)
+	finishJob(t, clitest.MustLock(t, c, "job", client.ExpectEvery(time.Hour)), failedRun)
+	finishJob(t, clitest.MustLock(t, c, "plain"), failedRun)
+	proxy := clitest.NewProxy(t)
+	proxy.Latency = lookupTimeout * 3 / 5
+	proxy.Start(t, endpoint)
+	checkOutput(t, proxy.Addr().String(), "why job", 0, `job status: failed`)
+	checkOutput(t, proxy.Addr().String(), "why plain", 0, `The previous run failed`)
+}
+
 func TestTopCountsGrantsBeforeFirstWaiter(t *testing.T) {
 	tier.System(t)
 	t.Parallel()

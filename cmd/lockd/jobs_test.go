@@ -115,7 +115,10 @@ func TestWhyReportsFailingJob(t *testing.T) {
 		fmt.Sprintf(`(?s)job status: hung\n  success +none\n.*may be hung.*lockd break hung --token %d`, hung.Token()))
 	checkOutput(t, endpoint, "why failed --stale", 0,
 		`job status: failed\n  last run +failed, exit code 3: "disk full" \(\S+ ago.*\)\n  success +none\n\n`)
-	clitest.Run(t, endpoint, "lock", "limited", "--at-most", "1ms")
+	_, stderr, _ := clitest.Run(t, endpoint, "lock", "limited", "--at-most", "1ms")
+	if !strings.Contains(stderr, "time limit") {
+		t.Errorf("the hold did not end at its time limit:\n%s", stderr)
+	}
 	checkOutput(t, endpoint, "why limited", 0, `previous run was interrupted: "time limit of 1ms exceeded"`)
 	checkOutput(t, endpoint, "why healthy", 0, `granted now\n$`)
 	checkOutput(t, endpoint, "why fail", 0, `granted now\n$`)

@@ -45,6 +45,8 @@ lockd show jobs/nightly -o json`,
 				options := append(c.readOptions(), client.Limit(maxListed), client.WithLiveness())
 				info, err := cl.Get(ctx, args[0], options...)
 				if errors.Is(err, client.ErrNotFound) {
+					ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+					defer cancel()
 					return &exit.Error{
 						Code: exit.Failure, Err: fmt.Errorf("%q has no holders or waiters", args[0]),
 						Hint: lookUpPreviousHold(ctx, cl, args[0]),

@@ -15,10 +15,8 @@ type jobRow struct {
 	now time.Time // see client.JobTable
 }
 
-// lookUpJob returns the job of a lock. It returns the zero value if the query fails or is slow.
+// lookUpJob returns the job of a lock. It returns the zero value if the query fails.
 func (c *cmdContext) lookUpJob(ctx context.Context, cl *client.Client, name string) jobRow {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
 	table, _ := cl.Job(ctx, name, c.readOptions()...)
 	if len(table.Jobs) == 0 {
 		return jobRow{}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lockd/lockd/lockd"
 )
@@ -16,8 +17,9 @@ import (
 // its connections open and delays all data, because TCP retransmits what a network drops.
 type Proxy struct {
 	net.Listener
-	target string
-	stall  atomic.Pointer[stall]
+	Latency time.Duration // in each direction; set it before Start
+	target  string
+	stall   atomic.Pointer[stall]
 }
 
 // A stall delays the data that follows a trigger.
@@ -118,6 +120,7 @@ func (p *Proxy) forward(t *testing.T, clientConn net.Conn) {
 			if err != nil {
 				break
 			}
+			time.Sleep(p.Latency)
 			p.stall.Load().admit(t.Context(), b[:n])
 			if _, err := dst.Write(b[:n]); err != nil {
 				break
