@@ -34,7 +34,7 @@ func snapshot(t *testing.T, cluster byte, index uint64) []byte {
 	changes := table.Cut()
 	head := checkpoint.Head{
 		Meta: changes.Meta, Hash: changes.Hash, Count: changes.Count,
-		Position: raft.Position{Index: raft.Index(index), Term: 1},
+		Index: raft.Index(index), Term: 1,
 	}
 	head.Config.Voters = []raft.Peer{{ID: raft.PeerID{Node: 1, Incarnation: 1}, Address: "n1:7401"}}
 	store := checkpoint.OpenMemory(new(checkpoint.Media))
