@@ -79,13 +79,14 @@ IMPORTS    := {{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{
 racing      = $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
 	grep -E ' ($(CONCURRENT))( |$$)' | cut -d ' ' -f 1 | grep -vE '/($(NO_RACE))$$')
 
-# The detector slows the tests so much that parallel ones would starve each other's nodes into
+# -cpu=1 needs less CPU time. The detector analyzes the happens-before order, so it also finds races
+# on a single processor. Tests that shared that processor would starve each other's nodes into
 # elections, hence -parallel=1.
 race: export CGO_ENABLED := 1
 # By default each process sleeps for a second when it exits, and the tests start hundreds.
 race: export GORACE ?= atexit_sleep_ms=0
 race: ## Run the tests under the race detector (PACKAGES selects packages, QUICK=1 the quick tests)
-	$(call seeds) $(GO) test -race -parallel=1 -short $(TESTFLAGS) $(if $(QUICK),,-run .) \
+	$(call seeds) $(GO) test -race -cpu=1 -parallel=1 -short $(TESTFLAGS) $(if $(QUICK),,-run .) \
 		$(if $(filter file,$(origin PACKAGES)),$(racing),$(PACKAGES))
 
 sim-service := ./internal/test/sim/
