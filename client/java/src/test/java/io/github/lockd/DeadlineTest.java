@@ -2,8 +2,10 @@ package io.github.lockd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeFalse;
 
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
@@ -11,9 +13,12 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -31,6 +36,34 @@ class DeadlineTest {
 
     private static Instant soon() {
         return Instant.now().plus(Fixtures.SHORT);
+    }
+
+    /**
+     * Checks the error of a wait that ends at its deadline. A client must report a silent node as
+     * unavailable instead of busy, so another client measures whether the node has stalled.
+     */
+    private static void assertBusy(LockdNode node, Callable<Throwable> wait) throws Exception {
+        CountDownLatch ended = new CountDownLatch(1);
+        Future<Long> silence = Fixtures.Background.start(() -> {
+            long longest = 0;
+            for (boolean isLast = false; !isLast;) {
+                long start = System.nanoTime();
+                isLast = ended.await(20, TimeUnit.MILLISECONDS);
+                node.otherClient().inspect("b");
+                longest = Math.max(longest, System.nanoTime() - start);
+            }
+            return TimeUnit.NANOSECONDS.toMillis(longest);
+        });
+        Throwable error;
+        try {
+            error = wait.call();
+        } finally {
+            ended.countDown();
+        }
+        assertFalse(Thread.interrupted());
+        long millis = silence.get();
+        assumeFalse(error instanceof UnavailableException && millis >= 500, "the node stalled for " + millis + " ms");
+        assertInstanceOf(NotAcquiredException.class, error);
     }
 
     @Test
@@ -60,9 +93,8 @@ class DeadlineTest {
     @Test
     void nestedWaitInheritsTheDeadlineAndIsBusy(LockdNode node) throws Exception {
         node.hold("b");
-        assertThrows(NotAcquiredException.class,
-                () -> client.getLock("a").deadline(soon()).withLock(hold -> client.getLock("b").acquire()));
-        assertFalse(Thread.interrupted());
+        assertBusy(node, () -> assertThrows(LockdException.class,
+                () -> client.getLock("a").deadline(soon()).withLock(hold -> client.getLock("b").acquire())));
         Fixtures.awaitLock(node, "b", 1, 0);
     }
 
@@ -96,8 +128,8 @@ class DeadlineTest {
     @Test
     void asyncWaitInheritsTheDeadlineOfARunningTask(LockdNode node) throws Exception {
         node.hold("b");
-        client.getLock("a").deadline(soon()).withLock(hold -> assertTrue(client.getLock("b").acquireAsync()
-                .handle((granted, error) -> error instanceof NotAcquiredException).join()));
+        assertBusy(node, () -> client.getLock("a").deadline(soon())
+                .callWithLock(hold -> client.getLock("b").acquireAsync().handle((granted, error) -> error).join()));
     }
 
     @Test
@@ -117,10 +149,11 @@ class DeadlineTest {
     }
 
     @Test
-    void nestedFutureIsBusyAtTheDeadline(LockdNode node) {
+    void nestedFutureIsBusyAtTheDeadline(LockdNode node) throws Exception {
         node.hold("b");
-        Fixtures.failure(NotAcquiredException.class, client.getLock("a").deadline(soon()).withLockAsync(
-                outer -> client.getLock("b").withLockAsync(inner -> CompletableFuture.completedFuture(null))));
+        assertBusy(node, () -> Fixtures.failure(LockdException.class, client.getLock("a").deadline(soon())
+                .withLockAsync(outer -> client.getLock("b")
+                        .withLockAsync(inner -> CompletableFuture.completedFuture(null)))));
     }
 
     @Test
