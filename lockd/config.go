@@ -209,6 +209,10 @@ type Config struct {
 	// ListenPacket, if non-nil, replaces net.ListenPacket for gossip.
 	ListenPacket func(ctx context.Context, address string) (net.PacketConn, error)
 
+	// Insecure lets the node listen beyond loopback without encryption or authentication. If it is
+	// false, [New] rejects such a configuration. Insecure turns off no protection that is configured.
+	Insecure bool
+
 	// ClientTLS is the server TLS configuration of the client port. If it is nil, the port uses
 	// plaintext.
 	ClientTLS *tls.Config

@@ -68,6 +68,10 @@ type Config struct {
 	// CertFile, it is read again for every new connection. Surrounding white space is ignored.
 	CredentialFile string
 
+	// Insecure lets the client send its credential without TLS to a node on another host. It does
+	// not turn off TLS or the verification of certificates.
+	Insecure bool
+
 	// Dial opens a connection to a node. If nil, the client dials TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 

@@ -57,7 +57,7 @@ func (p *program) serveCommand() *cli.Command {
 		},
 		&cli.BoolFlag{Name: "stop-at-eof", Usage: "With --dev, stop when standard input ends"},
 	}
-	for _, s := range config.Settings() {
+	for _, s := range command.OwnSettings() {
 		flags = append(flags, s.Flag(defaults))
 	}
 	return &cli.Command{

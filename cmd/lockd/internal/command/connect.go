@@ -45,7 +45,7 @@ func (c *Context) ClientConfig() (cfg client.Config, err error) {
 		return cfg, c.UsageErrorf("invalid --prefer %q (use %s or %s)",
 			c.Flags.String("prefer"), client.PreferLeader, client.PreferLearners)
 	}
-	cfg.Identity = c.Flags.String("identity")
+	cfg.Identity, cfg.Insecure = c.Flags.String("identity"), c.Flags.Bool("insecure")
 	if cfg.TLS, err = c.tlsConfig(); err != nil {
 		return cfg, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
@@ -150,9 +151,17 @@ func (c *Context) LoadSettings() (*config.Config, error) {
 	return settings, nil
 }
 
+// OwnSettings returns the node settings that are not also global flags, which clients use too.
+func OwnSettings() []config.Setting {
+	globals := globalFlags()
+	return slices.DeleteFunc(config.Settings(), func(s config.Setting) bool {
+		return cmdline.Lookup(globals, s.Name) != nil
+	})
+}
+
 // HasNodeSettings reports whether the command line or the environment configures a node.
 func (c *Context) HasNodeSettings() bool {
-	return c.Flags.IsSet("config") || slices.ContainsFunc(config.Settings(), func(s config.Setting) bool {
+	return c.Flags.IsSet("config") || slices.ContainsFunc(OwnSettings(), func(s config.Setting) bool {
 		return c.IsOnCommandLine(s.Name) || os.Getenv(s.EnvVar()) != ""
 	})
 }

@@ -60,6 +60,8 @@ func (c *Context) ignoresFlag(name string) bool {
 		return c.IsOneOf(textCommands...)
 	case "quiet", "verbose":
 		return false
+	case "insecure":
+		return c.IsOneOf(offlineCommands...) && !c.IsOneOf("serve", "gateway kubeconfig")
 	default:
 		return c.IsOneOf(offlineCommands...) && cmdline.Lookup(c.Flags.App.Flags, name) != nil
 	}

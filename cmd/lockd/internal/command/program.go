@@ -212,6 +212,12 @@ func globalFlags() []cli.Flag {
 			Usage:    "Authenticate with the credential in `FILE`",
 			Category: securityCategory,
 		},
+		&cli.BoolFlag{
+			Name:     "insecure",
+			EnvVars:  []string{"LOCKD_INSECURE"},
+			Usage:    "Allow traffic beyond loopback without encryption or authentication; certificates are still verified",
+			Category: securityCategory,
+		},
 	}
 }
 

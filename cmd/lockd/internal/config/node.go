@@ -105,6 +105,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		MinFree:           cmp.Or(uint64(c.MinFree), 1), // lockd.Config treats 0 as the default
 		TokenFloor:        c.TokenFloor,
 		NoWait:            c.NoWait,
+		Insecure:          c.Insecure,
 		AccessFile:        c.AccessFile,
 		NoLoopbackTrust:   c.NoLoopbackTrust,
 		HTTPPublicURLs:    c.HTTPPublicURLs,

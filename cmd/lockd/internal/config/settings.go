@@ -37,6 +37,7 @@ type Values struct {
 	AdvertiseClient, AdvertiseRaft, AdvertiseGossip    string
 	GossipKeyFile, GossipProfile                       string
 
+	Insecure                            bool
 	TLSCert, TLSKey, TLSCA, TLSClientCA string
 	TLSMode                             string
 	AccessFile                          string
@@ -262,6 +263,11 @@ func clusterSettings() []Setting {
 			field: func(s *Values) any { return &s.AdvertiseRaft },
 		},
 
+		{
+			Name: "insecure", Category: categoryTLS,
+			Usage: "Allow a port beyond loopback that lacks encryption or authentication",
+			field: func(s *Values) any { return &s.Insecure },
+		},
 		{
 			Name: "tls-cert", Category: categoryTLS,
 			Usage: "Node certificate `FILE` (PEM); enables TLS",
