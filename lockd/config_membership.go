@@ -22,6 +22,25 @@ func (c *Config) discoversCluster() bool {
 	return len(c.InitialCluster) == 0 && (len(c.Join) > 0 || c.BootstrapExpect > 0)
 }
 
+// waitsForInit reports whether a node without bootstrap settings and with an empty data directory
+// creates its cluster only on request. Other hosts may hold locks of an earlier cluster at the same
+// address, and a new cluster would grant those locks again.
+func (c *Config) waitsForInit() bool {
+	if c.Memory || len(c.InitialCluster) > 0 || c.discoversCluster() {
+		return false
+	}
+	// The Raft port counts, because the cluster may have had other members. The HTTP port grants
+	// locks to another host only if it can authenticate that host.
+	addresses := []string{c.ListenClient, c.ListenRaft}
+	if c.ListenHTTP != Off && (c.AccessFile != "" || c.ClientTLS != nil) {
+		addresses = append(addresses, c.ListenHTTP)
+	}
+	if !isWildcard(c.AdvertiseClient) { // a proxy forwards that address to the client port
+		addresses = append(addresses, c.AdvertiseClient)
+	}
+	return slices.ContainsFunc(addresses, func(a string) bool { return !netaddr.IsLoopback(netaddr.Host(a)) })
+}
+
 // newFinder returns a Finder for the configured members and seeds. gossip may be nil.
 func (c *Config) newFinder(gossip *membership.Gossip) *bootstrap.Finder {
 	f := bootstrap.NewFinder(c.identityConfig(), gossip)

@@ -66,6 +66,34 @@ func TestEmptiedDirectoriesCreateAClusterOnlyOnRequest(t *testing.T) {
 	}
 }
 
+// A volume that is not mounted looks like a first start, and the node's clients may still hold locks.
+func TestNodeOnANetworkCreatesAClusterOnlyOnRequest(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	for name, listen := range map[string]func(*lockd.Config){
+		"client port": func(c *lockd.Config) { c.ListenRaft = "127.0.0.1:7401" },
+		"Raft port":   func(c *lockd.Config) { c.ListenClient = "127.0.0.1:7400" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSimCluster(t, func(t *testing.T, sim *simCluster) {
+				n := sim.add(onDisk(t, staticCluster(0)), listen)
+				for range 2 { // the first start leaves an identity in the directory
+					n.Crash()
+					n.Start()
+					sim.wantWaiting(n, "is its volume mounted?")
+				}
+				if err := n.Init(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				sim.awaitMembers("n1", n)
+				n.Crash()
+				n.Start()
+				sim.awaitMembers("n1", n)
+			})
+		})
+	}
+}
+
 // The manual's command leaves an empty subdirectory on a new disk.
 func TestEmptiedNewDisksCreateNoCluster(t *testing.T) {
 	tier.System(t)
@@ -271,6 +299,10 @@ func TestFirstNodeOfAGrownClusterCreatesNoOtherCluster(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		first := sim.add(onDisk(t, staticCluster(0)))
 		first.Start()
+		sim.wantWaiting(first, "lockd cluster init")
+		if err := first.Init(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		sim.awaitMembers("n1", first)
 		restartWithJoin := func() {
 			first.Stop()

@@ -169,6 +169,7 @@ func TestRestoreRecordsForgottenHolds(t *testing.T) {
 		dir := t.TempDir()
 		c := testcluster.StartBubble(t, 1, func(_ int, c *lockd.Config) {
 			c.Memory, c.Disk, c.DataDir = false, nil, filepath.Join(dir, "data")
+			c.InitialCluster = []lockd.Member{{Name: c.Name, Raft: c.ListenRaft}}
 		})
 		cl := newBubbleClient(t, c)
 		finished, err := cl.Lock(t.Context(), "finished")

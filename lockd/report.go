@@ -30,7 +30,7 @@ func (n *node) nodeReport() *peers.NodeReport {
 		r.CreatesCluster = "bootstrap_expect"
 	case len(c.InitialCluster) > 0:
 		r.CreatesCluster = "initial_cluster"
-	case len(c.Join) == 0:
+	case len(c.Join) == 0 && !c.waitsForInit():
 		r.CreatesCluster = "no_join"
 	}
 	return r

@@ -28,8 +28,12 @@ type BootstrapRecord interface {
 }
 
 // Init creates a cluster with this node as its only member. The nodes that it has discovered via
-// gossip then join that cluster. The node must have been started with Config.Join and must not have
-// found a cluster, and all discovered nodes must agree.
+// gossip then join that cluster. The node must not have found a cluster, and all discovered nodes
+// must agree.
+//
+// A node with an empty data directory waits for Init if it has Config.Join, or if it listens beyond
+// loopback and has no bootstrap setting. Call Init only when the cluster is first installed. After
+// the loss of a data directory, a new cluster would grant locks that clients still hold.
 //
 // Init returns once the cluster exists. If it returns an error, nothing has changed. With
 // Config.BootstrapRecord, Init also succeeds if the node has a cluster or is about to join one.

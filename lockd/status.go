@@ -13,7 +13,7 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-var errJoining = errors.New("node has not joined a cluster yet: waiting for other nodes")
+var errJoining = errors.New("node has not joined a cluster yet")
 
 // lastError stores the most recent error. It is safe for concurrent use.
 type lastError struct {

@@ -30,6 +30,10 @@ const (
 // node's address. The node has probably lost its data, and must not run a new cluster.
 var ErrWiped = errors.New("this node was wiped")
 
+// errEmptyDirectory is the reason why a node with Options.WaitsForInit creates no cluster. A first
+// start cannot be distinguished from a start without the volume.
+var errEmptyDirectory = errors.New("the data directory is empty (is its volume mounted?)")
+
 // bootstrap opens the log and the Raft port of a node. A node without a log joins a running
 // cluster, and creates a new cluster only if it finds none.
 //
@@ -79,6 +83,9 @@ type Options struct {
 	// Record, if set, provides Expect until a cluster has been created. It is ignored if Expect or
 	// PermitFile is set.
 	Record Record
+	// WaitsForInit makes a node with neither seeds nor an initial cluster list create its cluster
+	// only on an operator's request. It does not apply to a restored node.
+	WaitsForInit bool
 	// TokenFloor has the same meaning as in lockd.Config.
 	TokenFloor uint64
 	// NoWait makes a restored cluster grant locks immediately. By default it first waits until the
@@ -96,6 +103,9 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 		nodeStore: o.Participant.nodeStore,
 		identity:  o.Participant.identity,
 		gossip:    o.Participant.gossip,
+	}
+	if o.WaitsForInit {
+		b.whyNoCreation = errEmptyDirectory
 	}
 	b.limitCreation()
 	return b.run(ctx)

@@ -75,7 +75,8 @@ func checkNoLiveMember(members []membership.Member) error {
 //
 // If another cluster exists, a restored node waits until that cluster has stopped. A node with
 // neither an initial cluster list nor seeds returns an error, because it has probably lost its disk
-// or its configuration. If its directory was emptied, it also waits for an operator's request.
+// or its configuration. If its directory was emptied, or with Options.WaitsForInit, it also waits
+// for an operator's request.
 func (b *bootstrap) waitToCreate(ctx context.Context, p *raftPort) error {
 	return b.poll(ctx, func() (waitErr, fatalErr error) {
 		waitErr = b.checkCanCreate(b.survey(ctx, p))
