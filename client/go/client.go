@@ -82,6 +82,10 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
+	loopbackOnly, err := isLoopbackOnly(&cfg, creds.current.Load())
+	if err != nil {
+		return nil, err
+	}
 	c := &Client{
 		cfg:       cfg,
 		clock:     suspend.NewClock(cfg.Suspended),
@@ -94,6 +98,7 @@ func New(cfg Config) (*Client, error) {
 		cleanups:  make(map[chan struct{}]struct{}),
 	}
 	c.dir = newDirectory(&cfg, creds, tasks, log, c.spawn)
+	c.dir.loopbackOnly = loopbackOnly
 	c.pool.c = c
 	return c, nil
 }

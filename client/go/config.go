@@ -69,7 +69,11 @@ type Config struct {
 	CredentialFile string
 
 	// Insecure lets the client send its credential without TLS to a node on another host. It does
-	// not turn off TLS or the verification of certificates.
+	// not turn off TLS or the verification of certificates. The environment variable LOCKD_INSECURE
+	// has the same effect, even if the Config is not from [ConfigFromEnv].
+	//
+	// Otherwise, a client with a credential and without TLS connects only to loopback addresses. A
+	// connection from Dial is accepted unless it is plain TCP with a remote address on another host.
 	Insecure bool
 
 	// Dial opens a connection to a node. If nil, the client dials TCP.

@@ -307,7 +307,8 @@ func (s *nodeSearch) error() error {
 	connErr := &connectError{rejected: true}
 	for _, cand := range s.candidates {
 		e, ok := errors.AsType[*Error](cand.err)
-		connErr.rejected = connErr.rejected && ok && wire.Code(e.Code).RetryPolicy() == wire.Final
+		isFinal := (ok && wire.Code(e.Code).RetryPolicy() == wire.Final) || errors.Is(cand.err, errPlaintextCredential)
+		connErr.rejected = connErr.rejected && isFinal
 		connErr.errs = append(connErr.errs, cand.err)
 	}
 	if slices.ContainsFunc(s.candidates, (*candidate).inOtherCluster) { // the cluster was restored or replaced

@@ -27,6 +27,7 @@ type directory struct {
 	dial          func(ctx context.Context, address string) (net.Conn, error)
 	resolver      *resolver // nil if Config.Dial resolves the names
 	creds         *credentialStore
+	loopbackOnly  bool // see isLoopbackOnly
 	onUnreachable func(elapsed time.Duration, err error)
 	outageReports *callQueue // calls of onUnreachable
 	prefer        Preference

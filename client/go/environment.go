@@ -19,6 +19,7 @@ const (
 	keyVariable        = "LOCKD_KEY"
 	serverNameVariable = "LOCKD_SERVER_NAME"
 	credentialVariable = "LOCKD_CREDENTIAL_FILE"
+	insecureVariable   = "LOCKD_INSECURE"
 
 	defaultPort     = "7400"
 	defaultEndpoint = "127.0.0.1:" + defaultPort
@@ -34,7 +35,7 @@ func NewFromEnv() (*Client, error) {
 }
 
 // ConfigFromEnv returns the configuration that the environment describes. The lockd command and the
-// Python and TypeScript clients read the same variables:
+// clients for other languages read the same variables:
 //
 //	LOCKD_ENDPOINTS        addresses, separated by commas or spaces; default 127.0.0.1:7400
 //	LOCKD_TLS              true or false; if true, the client uses TLS
@@ -42,6 +43,7 @@ func NewFromEnv() (*Client, error) {
 //	LOCKD_CERT, LOCKD_KEY  Config.CertFile and Config.KeyFile; enable TLS
 //	LOCKD_SERVER_NAME      the name in the nodes' certificates; used only with TLS
 //	LOCKD_CREDENTIAL_FILE  Config.CredentialFile
+//	LOCKD_INSECURE         true or false; Config.Insecure
 //
 // The default port of an address is 7400. An address that starts with tls:// or https:// enables
 // TLS for all nodes. A blank variable counts as unset. White space and quotation marks around a
@@ -60,11 +62,13 @@ func ConfigFromEnv() (Config, error) {
 	}
 	endpoints, hasTLSScheme, endpointsErr := endpointsFromEnv()
 	cfg.Endpoints = endpoints
-	isTLS, tlsErr := tlsFromEnv()
+	isInsecure, insecureErr := boolFromEnv(insecureVariable)
+	cfg.Insecure = isInsecure
+	isTLS, tlsErr := boolFromEnv(tlsVariable)
 	if isTLS || hasTLSScheme || cfg.CAFile != "" || cfg.CertFile != "" {
 		cfg.TLS = &tls.Config{MinVersion: tls.VersionTLS13, ServerName: getenv(serverNameVariable)}
 	}
-	err := errors.Join(endpointsErr, tlsErr,
+	err := errors.Join(endpointsErr, tlsErr, insecureErr,
 		checkFiles(caVariable, &Config{CAFile: cfg.CAFile}),
 		checkFiles(certVariable+" and "+keyVariable, &Config{CertFile: cfg.CertFile, KeyFile: cfg.KeyFile}),
 		checkFiles(credentialVariable, &Config{CredentialFile: cfg.CredentialFile}))
@@ -136,16 +140,16 @@ func checkMisnamedEndpoints() error {
 	return nil
 }
 
-func tlsFromEnv() (bool, error) {
-	value := getenv(tlsVariable)
+func boolFromEnv(name string) (bool, error) {
+	value := getenv(name)
 	if value == "" {
 		return false, nil
 	}
-	isTLS, err := textvalue.ParseBool(value)
+	isTrue, err := textvalue.ParseBool(value)
 	if err != nil {
-		return false, fmt.Errorf("client: %s: %w", tlsVariable, err)
+		return false, fmt.Errorf("client: %s: %w", name, err)
 	}
-	return isTLS, nil
+	return isTrue, nil
 }
 
 // checkFiles returns an error that names the variables if New would reject the files in cfg. It

@@ -87,6 +87,7 @@ func TestConfigFromEnvNamesInvalidVariables(t *testing.T) {
 		{[]string{"ENDPOINT=a:1"}, "LOCKD_ENDPOINT (did you mean LOCKD_ENDPOINTS?)"},
 		{[]string{"URL=tls://localhost"}, "LOCKD_URL (did you mean LOCKD_ENDPOINTS?)"},
 		{[]string{"ENDPOINTS=,", "TLS=maybe"}, `LOCKD_TLS: invalid boolean "maybe"`},
+		{[]string{"INSECURE=maybe"}, `LOCKD_INSECURE: invalid boolean "maybe"`},
 		{[]string{"CACERT=missing"}, "LOCKD_CACERT: read CA file"},
 		{[]string{"CACERT=."}, "LOCKD_CACERT: read CA file"},
 		{[]string{"CACERT=empty"}, "LOCKD_CACERT: "},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -116,7 +117,13 @@ func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, 
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", endpoint, err)
 	}
-	if len(addresses) == 1 {
+	if d.loopbackOnly && d.resolver != nil {
+		addresses = slices.DeleteFunc(addresses, isRemote)
+	}
+	switch len(addresses) {
+	case 0:
+		return nil, d.plaintextError(endpoint)
+	case 1:
 		return d.openAddress(ctx, endpoint, addresses[0], mayReplace, onDialed)
 	}
 	return d.openFirst(ctx, endpoint, addresses, mayReplace, onDialed)
@@ -196,6 +203,10 @@ func (d *directory) openAddress(
 	ctx, cancel := context.WithTimeoutCause(ctx, handshakeTimeout, timeoutError(handshakeTimeout))
 	defer cancel()
 	l := &link{dir: d, endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue()}
+	if d.loopbackOnly && isRemotePlaintext(raw) { // Config.Dial has resolved the name
+		l.close()
+		return nil, d.plaintextError(endpoint)
+	}
 	stop := context.AfterFunc(ctx, l.close)
 	creds, reloadErr := d.creds.reload(ctx, d.tasks)
 	err = l.handshake(ctx, creds, mayReplace)
@@ -204,7 +215,7 @@ func (d *directory) openAddress(
 		if errors.Is(reloadErr, errSlowFiles) && errors.Is(err, ErrUnauthenticated) {
 			err = errors.New(err.Error()) // not permanent, because the file may contain a new credential
 		}
-		err = fmt.Errorf("connect to %s: %w", endpoint, firstError(context.Cause(ctx), err))
+		err = fmt.Errorf("connect to %s: %w", endpoint, firstError(context.Cause(ctx), withHandshakeHint(err, creds.tls)))
 		if cause := firstError(reloadErr, creds.checkExpiry()); cause != nil {
 			err = fmt.Errorf("%w (%w)", err, cause)
 		}
