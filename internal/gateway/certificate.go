@@ -83,7 +83,7 @@ func (p *pool) restrictionOf(ctx context.Context, c *Caller) (r *restriction, er
 	from, ok := ctx.Value(peerKey{}).(*peer)
 	if ok && c.Credential == "" && from.hasCertificate() {
 		var access client.CertificateAccess
-		access, err = p.accessOf(from.fingerprint).get(ctx, p.own.client, from.chain)
+		access, err = p.accessOf(from.fingerprint).get(ctx, p, from.chain)
 		if access.Restricted {
 			r = &restriction{access, from.chain[0].Subject.CommonName}
 		}
@@ -130,13 +130,12 @@ func (p *pool) accessOf(certificate fingerprint) *cachedAccess {
 type cachedAccess struct {
 	turn    chan struct{} // a semaphore that guards the fields below
 	access  client.CertificateAccess
+	denial  error // the reason why the certificate is rejected, or nil
 	expires time.Time
 }
 
 // get returns the permissions of a certificate. Concurrent calls share one request to the cluster.
-func (e *cachedAccess) get(
-	ctx context.Context, c *client.Client, chain []*x509.Certificate,
-) (client.CertificateAccess, error) {
+func (e *cachedAccess) get(ctx context.Context, p *pool, chain []*x509.Certificate) (client.CertificateAccess, error) {
 	arrived := time.Now()
 	select {
 	case e.turn <- struct{}{}:
@@ -145,16 +144,28 @@ func (e *cachedAccess) get(
 		return client.CertificateAccess{}, fmt.Errorf("check certificate: %w: %w", client.ErrUnavailable, ctx.Err())
 	}
 	if arrived.Before(e.expires) {
-		return e.access, nil
+		return e.access, e.denial
 	}
 	sent := time.Now()
-	access, err := c.CheckCertificate(ctx, chain)
+	access, err := p.own.client.CheckCertificate(ctx, chain)
 	if err != nil {
 		return access, err
 	}
-	e.access, e.expires = access, sent.Add(maxUnrestrictedAge)
-	if access.Restricted {
+	var denial error
+	if !access.Restricted && p.opts.RejectForeignCertificates {
+		status, err := p.own.client.Status(ctx, "")
+		if err != nil {
+			return access, err
+		}
+		if hasAccessRules(&status) {
+			denial = fmt.Errorf("%w: the nodes do not trust the CA of certificate %q; send a credential, "+
+				"or run the gateway with --require-credential=false", ErrUnauthenticated, chain[0].Subject.CommonName)
+		}
+	}
+	e.access, e.denial = access, denial
+	e.expires = sent.Add(maxUnrestrictedAge)
+	if access.Restricted || denial != nil {
 		e.expires = sent.Add(maxAccessAge)
 	}
-	return access, nil
+	return access, denial
 }

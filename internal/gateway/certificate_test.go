@@ -183,6 +183,42 @@ func TestCertificateOutsideTheRulesHasGatewayIdentity(t *testing.T) {
 	}
 }
 
+func TestForeignCertificateIsRejected(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCertified(t, identityRule("shop", "hold: shop/"))
+		c.gateway = start(t, gateway.Options{Client: c.config, RejectForeignCertificates: true})
+		chain := newCA(t)("shop")
+		c.connect(c.issue("shop"), "")(put("shop/a", "v"), nil)
+		c.connect(chain, "")(remove("shop/a"), gateway.ErrUnauthenticated)
+		c.connect(chain, "")(peek("shop/a"), gateway.ErrUnauthenticated) // from the cache
+		c.connect(chain, "shop")(put("shop/b", "v"), nil)
+	})
+	// Without access rules, the gateway's identity has no permissions of its own.
+	synctest.Test(t, func(t *testing.T) {
+		c := startCertified(t, "", func(c *lockd.Config) { c.AccessFile = "" })
+		c.gateway = start(t, gateway.Options{Client: c.config, RejectForeignCertificates: true})
+		c.connect(newCA(t)("shop"), "")(put("jobs/a", "v"), nil)
+	})
+}
+
+func TestRevokedCredentialGainsNothingWhenTheRulesAreRemoved(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCertified(t, identityRule("shop", "hold: shop/"))
+		c.gateway = start(t, gateway.Options{Client: c.config, RequireCredential: true})
+		shop := c.connect(c.issue("shop"), "shop")
+		shop(put("shop/a", "v"), nil)
+		c.reload("")
+		c.Stop(0)
+		c.Nodes[0].Config.AccessFile = ""
+		c.Run(0)
+		c.WaitReady()
+		wantReadiness(t, c.gateway, "no access rules")
+		shop(remove("shop/a"), gateway.ErrNoAccessRules)
+	})
+}
+
 func TestCheckCertificate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

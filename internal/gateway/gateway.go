@@ -47,6 +47,11 @@ type Options struct {
 	// cluster has no access rules, because such a cluster accepts any credential.
 	RequireCredential bool
 
+	// RejectForeignCertificates rejects a caller that has only a certificate, if the nodes have
+	// access rules but do not trust its CA. The rules cannot restrict such a caller, so it would
+	// have all the permissions of the gateway.
+	RejectForeignCertificates bool
+
 	// Timeout limits the time that one request waits for the cluster, including retries on other
 	// nodes. It replaces Client.RequestTimeout. The default is 5 seconds.
 	Timeout time.Duration

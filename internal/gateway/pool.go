@@ -107,6 +107,16 @@ func (p *pool) verify(ctx context.Context, b *backend) error {
 	return err
 }
 
+// forgetVerifications makes the next request of each credential check it with the cluster again.
+// Nodes that have lost their access rules would accept even a revoked credential.
+func (p *pool) forgetVerifications() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range p.byCredential {
+		b.verified.Store(false)
+	}
+}
+
 // retain returns the backend for a credential, and creates it if necessary.
 func (p *pool) retain(credential string) (*backend, error) {
 	p.mu.Lock()

@@ -64,7 +64,9 @@ func (g *Gateway) checkCluster(ctx context.Context) error {
 		}
 		return g.pool.checkOwnIdentity(ctx)
 	case g.pool.opts.RequireCredential:
-		return ErrNoAccessRules
+		g.pool.forgetVerifications()
+		return fmt.Errorf("%w; enable access rules, set --tls-client-ca, or set --require-credential=false",
+			ErrNoAccessRules)
 	}
 	return g.pool.own.checkLeaderLink(ctx)
 }
