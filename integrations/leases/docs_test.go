@@ -65,7 +65,7 @@ func TestDocumentedElection(t *testing.T) {
 	prereq.Programs(t, "kubectl")
 	cluster, dir := testcluster.Start(t, 1), t.TempDir()
 	check.OK(t, os.Symlink(testcluster.Binary(t), filepath.Join(dir, "lockd")))
-	addresses := strings.NewReplacer("n1,n2,n3", cluster.Endpoints()[0], "127.0.0.1", testcluster.ReserveLoopback(t))
+	addresses := strings.NewReplacer("127.0.0.1", testcluster.ReserveLoopback(t))
 	var token uint64
 	for _, step := range docgen.Examples(t, page)[0].Steps() {
 		line, want := addresses.Replace(strings.TrimSpace(step.Text)), addresses.Replace(step.Output)
@@ -76,6 +76,7 @@ func TestDocumentedElection(t *testing.T) {
 		}
 		cmd := check.Command(t, "sh", "-c", "exec "+line)
 		cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "PATH=" + dir + ":" + os.Getenv("PATH")}
+		cmd.Env = append(cmd.Env, "LOCKD_ENDPOINTS="+cluster.Endpoints()[0])
 		if inBackground {
 			gatewaytest.PreventOrphan(cmd)
 			startProcess(t, cmd).waitForLog(t, "msg=ready")

@@ -27,6 +27,12 @@ func IsLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || (err == nil && ip.IsLoopback())
 }
 
+// ResolvesToLoopback reports whether host has at least one address, and only loopback addresses.
+func ResolvesToLoopback(ctx context.Context, host string) bool {
+	ips := resolve(ctx, host)
+	return len(ips) > 0 && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !ip.IsLoopback() })
+}
+
 const lookupTimeout = time.Second
 
 // resolve returns the IP addresses of host, or nil if the lookup fails.

@@ -13,6 +13,10 @@ on 4 'cd /etc/lockd-gateway; chgrp lockd-gateway *; chmod 640 *
 redis() { as_user 4 "exec 4<>/dev/tcp/127.0.0.1/7379; printf '%s\r\n' '$*' >&4; head -n 1 <&4 | tr -d '\r'"; }
 
 eventually on 4 'lockd health --ready'
+expect '-NOAUTH*' redis SET billing/key first NX
+on 4 'sed -i -E "s/^#(LOCKD_REQUIRE_CREDENTIAL=)/\1/" /etc/lockd-gateway/gateway.env
+	systemctl restart lockd-gateway'
+eventually on 4 'lockd health --ready'
 expect +OK redis SET billing/key first NX
 expect '-NOPERM*' redis SET jobs/key first NX
 on 4 'systemctl reload lockd-gateway'

@@ -60,6 +60,7 @@ func TestGatewayExamples(t *testing.T) {
 	if err := os.WriteFile(secure.path("billing.credential"), []byte("billing"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	clitest.GenerateFiles(t, commands, secure.dir, "tls client billing")
 	_, help, _ := strings.Cut(gatewayHelp, "Examples:\n")
 	var examples strings.Builder
 	for _, page := range []string{"gateway.md", "redis.md"} {
@@ -88,7 +89,9 @@ func TestGatewayExamples(t *testing.T) {
 			g.tls = secure.callerTLS()
 		}
 		g.WaitForLog("msg=ready")
-		g.expect(g.redis("AUTH billing", "SET billing/a me NX", "DEL billing/a"), ":1")
+		if strings.Contains(line, "--listen-redis") {
+			g.expect(g.redis("AUTH billing", "SET billing/a me NX", "DEL billing/a"), ":1")
+		}
 		if strings.Contains(line, "--listen-kubernetes") {
 			g.expect(g.get(listenerKubernetes, "/readyz"), "200 ok")
 		}
@@ -111,7 +114,7 @@ func TestBothProtocolsCheckCertificates(t *testing.T) {
 	for name, want := range map[string]struct{ redis, kubernetes string }{
 		"shop":        {"+OK", "403 "},
 		"revoked":     {"-NOAUTH", "401 "},
-		"callers/any": {"+OK", "404 "},
+		"callers/any": {"-NOAUTH", "401 "},
 	} {
 		pair, err := certfile.LoadKeyPair(n.path(name+".pem"), n.path(name+".key"))
 		if err != nil {

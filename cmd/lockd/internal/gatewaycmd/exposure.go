@@ -1,41 +1,135 @@
 package gatewaycmd
 
 import (
+	"context"
 	"errors"
-	"log/slog"
+	"fmt"
+	"strings"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/cmd/lockd/internal/installed"
+	"github.com/lockd/lockd/internal/platform/netaddr"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-// A gatewayExposure describes which callers can reach a gateway, and how they are authenticated.
-type gatewayExposure struct {
-	isRemote          bool  // a Redis or Kubernetes listener is not on loopback
-	hasIdentity       bool  // the gateway has its own credential or client certificate
-	hasTLS            bool  // --tls-cert is set
-	hasClientCA       bool  // --tls-client-ca is set
-	requireCredential *bool // nil if --require-credential is not set
+// An exposure describes which hosts a gateway exchanges traffic with, and how that traffic is
+// protected.
+type exposure struct {
+	remoteListener    string // a Redis or Kubernetes address beyond loopback, or ""
+	plaintextEndpoint string // a node beyond loopback that the gateway reaches without TLS, or ""
+	hasIdentity       bool   // the gateway has its own credential or client certificate
+	hasTLS            bool   // --tls-cert is set
+	hasClientCA       bool   // --tls-client-ca is set
+	isInsecure        bool   // --insecure is set
+	requireCredential *bool  // nil if --require-credential is not set
 }
 
-// check reports whether every caller needs a credential, and logs the risks of the configuration.
-//
-// A caller without a credential has the gateway's own identity. Only local processes and callers
-// with a client certificate may use that identity, so check fails if --require-credential=false
-// would extend it to other callers.
-func (e gatewayExposure) check(log *slog.Logger) (requireCredential bool, err error) {
-	isOpen := e.isRemote && !e.hasClientCA
-	requireCredential = e.requireCredential != nil && *e.requireCredential
+// readExposure returns the exposure of a gateway. setting returns the value of a flag, or "" if it
+// is not set. Invalid values are ignored.
+func readExposure(ctx context.Context, setting func(flag string) string) exposure {
+	isOn := func(flag string) bool {
+		on, _ := textvalue.ParseBool(setting(flag))
+		return on
+	}
+	isRemote := func(address string) bool { return !netaddr.ResolvesToLoopback(ctx, netaddr.Host(address)) }
+	e := exposure{
+		hasIdentity: setting("credential-file") != "" || setting("cert") != "",
+		hasTLS:      setting("tls-cert") != "",
+		hasClientCA: setting("tls-client-ca") != "",
+		isInsecure:  isOn("insecure"),
+	}
+	if setting("require-credential") != "" {
+		e.requireCredential = new(isOn("require-credential"))
+	}
+	for _, listener := range []string{listenerKubernetes, listenerRedis} {
+		address, _, _ := cmdline.ParseListenAddress(setting("listen-"+listener), defaultPort(listener))
+		if address != "" && isRemote(address) {
+			e.remoteListener = address
+		}
+	}
+	endpoints, hasTLSScheme, _ := cmdline.ParseEndpoints([]string{setting("endpoints")})
+	if hasTLSScheme || isOn("tls") || setting("cacert") != "" || setting("cert") != "" {
+		return e
+	}
+	for _, endpoint := range endpoints {
+		if isRemote(netaddr.Dialable(endpoint)) {
+			e.plaintextEndpoint = endpoint
+			break
+		}
+	}
+	return e
+}
+
+// check returns an error with the remedy if the gateway must not start.
+func (e exposure) check() error {
+	var missing []string
+	if e.plaintextEndpoint != "" {
+		missing = append(missing, fmt.Sprintf("requests and credentials would reach the node %s in plaintext; "+
+			"set --cacert ca.pem", e.plaintextEndpoint))
+	}
+	if e.remoteListener != "" && !e.hasTLS {
+		missing = append(missing, fmt.Sprintf("the listener %s has no TLS; in the directory of lockd setup, run "+
+			`"lockd tls node --cluster-name gateway gateway=HOST", `+
+			"and set --tls-cert gateway.pem --tls-key gateway.key", e.remoteListener))
+	}
+	if e.remoteListener != "" && !e.hasClientCA && !e.requiresCredential() {
+		if e.hasIdentity {
+			return errors.New("--require-credential cannot be false, because any host could then use the " +
+				"gateway's own credential or certificate; listen on loopback or set --tls-client-ca")
+		}
+		missing = append(missing, fmt.Sprintf("the listener %s would not authenticate its callers; "+
+			"remove --require-credential=false, or set --tls-client-ca ca.pem", e.remoteListener))
+	}
+	if len(missing) == 0 || e.isInsecure {
+		return nil
+	}
+	return fmt.Errorf("the gateway is not secure beyond loopback:\n  %s\n"+
+		"to accept that on a trusted network, set --insecure (LOCKD_INSECURE=true)", strings.Join(missing, "\n  "))
+}
+
+// requiresCredential reports whether every caller needs a credential from the access rules.
+func (e exposure) requiresCredential() bool {
 	switch {
-	case !isOpen || requireCredential:
-	case !e.hasIdentity:
-		log.Warn("remote callers need no credential and have the permissions of anonymous clients; " +
-			"to restrict them, use --require-credential or --tls-client-ca")
 	case e.requireCredential != nil:
-		return false, errors.New("cannot be false, because any host could then use the gateway's own credential " +
-			"or certificate; listen on loopback or set --tls-client-ca")
-	default:
-		requireCredential = true
-		log.Info("callers need a credential, because a listener is not on loopback and --tls-client-ca is not set")
+		return *e.requireCredential
+	case e.hasClientCA: // every caller has a certificate
+		return false
 	}
-	if e.isRemote && !e.hasTLS {
-		log.Warn("remote callers send their credentials in plaintext; to enable TLS, use --tls-cert and --tls-key")
+	return e.hasIdentity || (e.remoteListener != "" && !e.isInsecure)
+}
+
+// guardsIdentity reports whether the gateway has an identity that it does not lend by default.
+func (e exposure) guardsIdentity() bool { return e.hasIdentity && e.requireCredential == nil }
+
+// notice describes the callers that the gateway rejects without being configured to, or returns "".
+func (e exposure) notice() string {
+	switch {
+	case e.requireCredential != nil:
+		return ""
+	case e.hasIdentity && e.hasClientCA:
+		return "if the nodes have access rules, callers need a credential or a certificate that the nodes trust; " +
+			"to give other certificates the gateway's identity, set --require-credential=false"
+	case e.hasIdentity && e.remoteListener == "":
+		return "callers need a credential; to give every local process the gateway's identity, " +
+			"set --require-credential=false"
+	case !e.hasIdentity && e.requiresCredential():
+		return "callers need a credential; to admit anonymous callers from other hosts, set --insecure"
 	}
-	return requireCredential, nil
+	return ""
+}
+
+// CheckInstalled checks the security settings of the gateway's systemd unit, without starting it.
+// The error is the reason why that gateway would not start. The notice describes the callers that
+// it would reject by default. Both are empty if no unit is installed. For root, see
+// [installed.Read].
+func CheckInstalled(ctx context.Context, root string) (notice string, err error) {
+	unit, err := installed.Read(root, installed.Gateway)
+	if unit == nil || err != nil {
+		return "", err
+	}
+	e := readExposure(ctx, func(flag string) string { return unit.Get(cmdline.Variable(flag)) })
+	if err := e.check(); err != nil {
+		return "", err
+	}
+	return e.notice(), nil
 }

@@ -61,8 +61,10 @@ func TestGatewayRejectsInvalidFlags(t *testing.T) {
 		"--listen-redis 0 --log-format xml":         `invalid format "xml"`,
 		"--listen-redis 0 --max-connections -1":     "must not be negative",
 		"--listen-redis 0 --drain-timeout -1s":      "must not be negative",
+		"--listen-redis 0 -e 192.0.2.1":             "192.0.2.1:7400 in plaintext; set --cacert",
 		"kubconfig":                                 "kubeconfig",
 		"kubeconfig --token-file a":                 "requires an https URL",
+		"kubeconfig --server a --token-file a":      "requires an https URL",
 		"kubeconfig --credential-file a":            "use --token-file",
 		"kubeconfig --listen-kubernetes 0":          "use --server",
 		"kubeconfig --server ftp://host":            "invalid server URL",
@@ -104,42 +106,6 @@ func TestKubeconfig(t *testing.T) {
 		if code != 0 || stderr != "" || !strings.Contains(stdout, want) || strings.Contains(stdout, "top-secret") {
 			t.Errorf("kubeconfig %s: got exit code %d, stderr %q; want 0 and %s in:\n%s",
 				args, code, stderr, want, stdout)
-		}
-	}
-}
-
-func TestGatewayExposure(t *testing.T) {
-	for name, test := range map[string]struct {
-		exposure gatewayExposure
-		want     string
-	}{
-		"sidecar":           {gatewayExposure{hasIdentity: true}, ""},
-		"sidecar with flag": {gatewayExposure{requireCredential: new(true)}, "required"},
-		"open":              {gatewayExposure{isRemote: true}, "anonymous plaintext"},
-		"open with flag":    {gatewayExposure{isRemote: true, requireCredential: new(true)}, "required plaintext"},
-		"shared":            {gatewayExposure{isRemote: true, hasIdentity: true}, "required plaintext"},
-		"shared with TLS":   {gatewayExposure{isRemote: true, hasIdentity: true, hasTLS: true}, "required"},
-		"shared with mTLS":  {gatewayExposure{isRemote: true, hasIdentity: true, hasTLS: true, hasClientCA: true}, ""},
-		"shared without credentials": {
-			gatewayExposure{isRemote: true, hasIdentity: true, hasTLS: true, requireCredential: new(false)}, "error",
-		},
-	} {
-		var log bytes.Buffer
-		required, err := test.exposure.check(slog.New(slog.NewTextHandler(&log, nil)))
-		var got []string
-		if err != nil {
-			got = append(got, "error")
-		}
-		if required {
-			got = append(got, "required")
-		}
-		for _, warning := range []string{"anonymous", "plaintext"} {
-			if strings.Contains(log.String(), warning) {
-				got = append(got, warning)
-			}
-		}
-		if got := strings.Join(got, " "); got != test.want {
-			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
 	}
 }

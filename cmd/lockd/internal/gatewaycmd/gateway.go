@@ -23,14 +23,15 @@ const gatewayHelp = `Lets Redis lock libraries and Kubernetes leader election us
 stateless clients of the cluster, so several can serve the same locks.
 Set --listen-redis, --listen-kubernetes or both.
 
-A listen address without a host, such as 7379 or :7379, is on loopback. To
-accept remote callers, name an address of this host, or 0.0.0.0.
+A listen address without a host, such as 7379 or :7379, is on loopback. On any
+other address, such as 0.0.0.0:7379, the gateway needs --tls-cert, and callers
+need a credential or a client certificate. Nodes on other hosts must use TLS.
+--insecure lifts these requirements.
 
 The global flags (-e, --cacert, --cert, --credential-file, ...) configure the
-connection to the cluster. On loopback or with --tls-client-ca, a caller without
-a credential uses the gateway's identity. If the nodes also trust the CA of the
-caller's certificate, the access rules must allow both the gateway and that
-certificate.
+connection to the cluster. With --cert or --credential-file, the gateway has its
+own identity, and callers must authenticate even on loopback. A sidecar sets
+--require-credential=false to give that identity to every local process.
 
 SIGHUP reloads the TLS files. SIGTERM or SIGINT starts a graceful shutdown, and
 a second signal stops the gateway immediately. Locks remain held in both cases.
@@ -39,10 +40,11 @@ OTEL_* variables configure the export of OpenTelemetry traces and metrics.
 
 Examples:
 lockd gateway --listen-redis 7379
-lockd gateway -e n1,n2,n3 --listen-redis 7379 --listen-kubernetes 7443
+lockd gateway -e n1,n2,n3 --cacert ca.pem --listen-kubernetes 7443 \
+--cert billing.pem --key billing.key --require-credential=false
 lockd gateway -e n1,n2,n3 --cacert ca.pem --listen-redis 0.0.0.0:7379 \
 --cert gateway.pem --key gateway.key \
---tls-cert gateway.pem --tls-key gateway.key --require-credential`
+--tls-cert gateway.pem --tls-key gateway.key`
 
 // The gateway's listeners. Each has a flag --listen-NAME.
 const (
@@ -56,6 +58,14 @@ const (
 	defaultRedisPort      = "7379"
 	defaultKubernetesPort = "7443"
 )
+
+// defaultPort returns the port of a listener whose address has only a host.
+func defaultPort(listener string) string {
+	return map[string]string{
+		listenerRedis: defaultRedisPort, listenerKubernetes: defaultKubernetesPort,
+		listenerHTTP: cmdline.DefaultGatewayHTTPPort,
+	}[listener]
+}
 
 // Gateway returns the command "lockd gateway".
 func Gateway(p *command.Program) *cli.Command {
@@ -77,7 +87,8 @@ func Gateway(p *command.Program) *cli.Command {
 			text("tls-client-ca", "", "CA `FILE` (PEM); requires mTLS from Redis and Kubernetes clients"),
 			&cli.BoolFlag{
 				Name: "require-credential", EnvVars: env("require-credential"),
-				Usage: "Reject callers without a credential from the cluster's access rules",
+				Usage:       "Reject callers without a credential from the cluster's access rules",
+				DefaultText: "true beyond loopback or with an identity, unless --tls-client-ca is set",
 			},
 			&cli.IntFlag{
 				Name: "max-connections", EnvVars: env("max-connections"), Value: redis.DefaultMaxConnections,
@@ -170,11 +181,7 @@ func parseSettings(c *command.Context) (*gatewaySettings, error) {
 // listenAddress returns the address of a listener as host:port, or "" if the listener is off.
 func listenAddress(c *command.Context, listener string) (string, error) {
 	flag := "listen-" + listener
-	defaultPort := map[string]string{
-		listenerRedis: defaultRedisPort, listenerKubernetes: defaultKubernetesPort,
-		listenerHTTP: cmdline.DefaultGatewayHTTPPort,
-	}[listener]
-	address, isTLS, err := cmdline.ParseListenAddress(c.Flags.String(flag), defaultPort)
+	address, isTLS, err := cmdline.ParseListenAddress(c.Flags.String(flag), defaultPort(listener))
 	switch {
 	case err != nil || !isTLS:
 	case listener == listenerHTTP:

@@ -31,8 +31,9 @@ import (
 // A gatewayProcess is a running "lockd gateway".
 type gatewayProcess struct {
 	*clitest.Process
-	t   *testing.T
-	tls *tls.Config // for the connections of the test; nil for plaintext
+	t     *testing.T
+	tls   *tls.Config // for the connections of the test; nil for plaintext
+	token string      // bearer token for the HTTP requests of the test, or ""
 }
 
 // newGatewayProcess returns an unstarted gateway with all listeners on unused loopback ports.
@@ -93,6 +94,9 @@ func (g *gatewayProcess) get(listener, path string) string {
 	if err != nil {
 		g.t.Fatal(err)
 	}
+	if g.token != "" {
+		request.Header.Set("Authorization", "Bearer "+g.token)
+	}
 	response, err := (&http.Transport{TLSClientConfig: g.tls, DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
 		return err.Error()
@@ -145,7 +149,8 @@ func TestGatewayMetricsAreDocumented(t *testing.T) {
 	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) {
 		c.AccessFile = clitest.WriteFile(t, "access.yaml", "identities:\n"+clitest.IdentityYAML("own", "hold: own/"))
 	})
-	g := startGateway(t, endpoint, "--credential-file="+clitest.WriteFile(t, "credential", "own"))
+	g := startGateway(t, endpoint, "--credential-file="+clitest.WriteFile(t, "credential", "own"),
+		"--require-credential=false")
 	g.expect(g.redis("SET other/a me NX"), "-NOPERM") // only a failed request has every label
 	var metrics string
 	clitest.WaitFor(t, "the request in the metrics", func() bool {
@@ -230,7 +235,7 @@ func TestGatewayIdentity(t *testing.T) {
 	})
 	credential := "--credential-file=" + clitest.WriteFile(t, "credential", "own")
 
-	sidecar := startGateway(t, endpoint, credential)
+	sidecar := startGateway(t, endpoint, credential, "--require-credential=false")
 	sidecar.expect(sidecar.redis("SET own/a me NX"), "+OK")
 	sidecar.expect(sidecar.redis("SET caller/a me NX"), "-NOPERM")
 	sidecar.expect(sidecar.redis("AUTH caller", "SET caller/a me NX"), "+OK")
@@ -242,8 +247,9 @@ func TestGatewayIdentity(t *testing.T) {
 	rejected.Start()
 	rejected.expect(rejected.WaitForLog(`unknown credential.* hint=(.*)`), diagnose.UnknownCredentialHint[:20])
 
-	// One listener that is not on loopback affects both protocols.
-	shared := startGateway(t, endpoint, credential, "--listen-kubernetes", "0.0.0.0:0")
+	// By default, even a local caller needs its own credential.
+	shared := startGateway(t, endpoint, credential)
+	shared.WaitForLog("hint=.*--require-credential=false")
 	shared.expect(shared.redis("SET own/b me NX"), "-NOAUTH")
 	shared.expect(shared.get(listenerKubernetes, leasePath), "401 ")
 	shared.expect(shared.redis("AUTH wrong"), "-WRONGPASS")

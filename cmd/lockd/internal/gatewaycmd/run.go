@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -52,7 +53,7 @@ func (d *gatewayDaemon) run(ctx context.Context) error {
 	if err := d.listen(ctx); err != nil {
 		return err
 	}
-	if err := d.openGateway(t); err != nil {
+	if err := d.openGateway(ctx, t); err != nil {
 		return err
 	}
 	return d.serve(ctx, t.Metrics)
@@ -96,24 +97,28 @@ func (d *gatewayDaemon) closeListeners() {
 // because a host name can resolve to any address.
 func isLoopback(l net.Listener) bool { return netaddr.IsLoopback(netaddr.Host(l.Addr().String())) }
 
-// exposure describes which callers can reach the gateway, and how they are authenticated.
-func (d *gatewayDaemon) exposure() gatewayExposure {
-	e := gatewayExposure{
-		hasIdentity: d.Flags.String("credential-file") != "" || d.Flags.String("cert") != "",
-		hasTLS:      d.tlsConfig != nil,
-		hasClientCA: d.settings.tls.TLSClientCA != "",
+// setting returns the value of a flag for [readExposure]. A listener has its bound address.
+func (d *gatewayDaemon) setting(flag string) string {
+	switch l := d.listeners[strings.TrimPrefix(flag, "listen-")]; {
+	case l != nil:
+		return l.Addr().String()
+	case flag == "endpoints":
+		return strings.Join(d.Endpoints(), ",")
+	case !d.Flags.IsSet(flag):
+		return ""
 	}
-	for name, l := range d.listeners {
-		e.isRemote = e.isRemote || (name != listenerHTTP && !isLoopback(l))
-	}
-	if d.Flags.IsSet("require-credential") {
-		e.requireCredential = new(d.Flags.Bool("require-credential"))
-	}
-	return e
+	return d.Flags.String(flag)
 }
 
 // openGateway creates the gateway. It does not connect to the cluster.
-func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
+func (d *gatewayDaemon) openGateway(ctx context.Context, t *telemetry.Telemetry) error {
+	e := readExposure(ctx, d.setting)
+	if err := e.check(); err != nil {
+		return d.UsageErrorf("%v", err)
+	}
+	if notice := e.notice(); notice != "" {
+		d.Log.Info("authenticating callers", "hint", notice)
+	}
 	cfg, err := d.ClientConfig()
 	if err != nil {
 		return err
@@ -123,12 +128,10 @@ func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
 	cfg.MeterProvider = t.MeterProvider
 	cfg.OnUnreachable = nil // the readiness monitor logs outages
 	d.ClientCreated.Store(true)
-	requireCredential, err := d.exposure().check(d.Log)
-	if err != nil {
-		return d.UsageErrorf("%s: %v", d.FlagSource("require-credential"), err)
+	options := gateway.Options{
+		Client: cfg, Timeout: d.Timeout(), MaxConnections: d.settings.maxConnections,
+		RequireCredential: e.requiresCredential(), RejectForeignCertificates: e.guardsIdentity(),
 	}
-	options := gateway.Options{Client: cfg, RequireCredential: requireCredential, Timeout: d.Timeout()}
-	options.MaxConnections = d.settings.maxConnections
 	if d.tlsConfig != nil {
 		options.Validity = d.certs.Validity
 	}
