@@ -17,6 +17,7 @@ import (
 
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/platform/owner"
 )
 
@@ -28,22 +29,28 @@ const (
 	flushThreshold = 64 << 10 // buffered bytes that trigger a write
 	fileMode       = 0o600
 	warnInterval   = time.Minute // minimum interval between warnings about lost records
+
+	// The log leaves a third of its volume free, up to maxReserve bytes. That exceeds the free space
+	// below which a node on the same volume rejects new locks by default.
+	maxReserve     = 1 << 30
+	reserveDivisor = 3
 )
 
-// Log writes records in order. Records are dropped and counted if the queue is full or a write
-// fails.
+// Log writes records in order. Records are dropped and counted if the queue is full, the volume
+// is nearly full or a write fails.
 type Log struct {
 	path        string
 	file        io.WriteCloser // owned by Run
 	records     chan any
 	reopen      chan chan error
 	lostRecords atomic.Int64
+	freeSpace   func(path string) (uint64, error)
 }
 
 // Open returns a Log that appends to the file at path, creating it if necessary. [Log.Run] writes
 // to the file and closes it.
 func Open(path string) (*Log, error) {
-	l := &Log{path: path, records: make(chan any, maxQueued), reopen: make(chan chan error)}
+	l := &Log{path: path, records: make(chan any, maxQueued), reopen: make(chan chan error), freeSpace: diskspace.Free}
 	var err error
 	l.file, err = l.open()
 	return l, err
@@ -95,6 +102,21 @@ func (l *Log) open() (io.WriteCloser, error) {
 		return created, nil
 	}
 	return os.OpenFile(l.path, flags, fileMode)
+}
+
+// checkSpace returns an error if the log's volume is nearly full. A volume of unknown size passes.
+func (l *Log) checkSpace() error {
+	if l.path == Stderr {
+		return nil
+	}
+	free, err := l.freeSpace(l.path)
+	if err == nil && free < maxReserve {
+		total, _ := diskspace.Total(l.path) // 0 if it is unavailable
+		if free < total/reserveDivisor {
+			return fmt.Errorf("only %d MiB of the volume are free; delete old logs or enlarge the volume", free>>20)
+		}
+	}
+	return nil
 }
 
 type nopCloser struct{ io.Writer }
@@ -176,8 +198,8 @@ func appendEscaped(b, line []byte) []byte {
 // flush writes the buffered lines. If the write fails, they are dropped rather than retried, and
 // later lines may still succeed.
 func (w *writer) flush() {
-	var err error
-	if w.hasPartialLine {
+	err := w.log.checkSpace()
+	if err == nil && w.hasPartialLine {
 		_, err = w.log.file.Write([]byte{'\n'})
 		w.hasPartialLine = err != nil
 	}

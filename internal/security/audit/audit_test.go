@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/security/audit"
 )
 
@@ -92,6 +93,27 @@ func TestFullDisk(t *testing.T) {
 	stop()
 	if l.Lost() != records {
 		t.Errorf("Lost() = %d, want %d", l.Lost(), records)
+	}
+}
+
+// TestLogDoesNotFillVolume checks that records are dropped only while the volume is nearly full.
+func TestLogDoesNotFillVolume(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	if _, err := diskspace.Total(path); err != nil {
+		t.Skipf("the size of the volume is unknown: %v", err)
+	}
+	free := make(chan uint64)
+	l, stop := startLog(t, path, func(l *audit.Log) {
+		audit.SetFreeSpace(l, func(string) (uint64, error) { return <-free, nil })
+	})
+	l.Write(record{"dropped"})
+	free <- 1 << 20
+	l.Write(record{"kept"})
+	free <- 1 << 30
+	close(free)
+	stop()
+	if got, want := readFile(t, path), "{\"name\":\"kept\"}\n"; got != want || l.Lost() != 1 {
+		t.Errorf("got %q with %d lost, want %q with 1 lost", got, l.Lost(), want)
 	}
 }
 
