@@ -23,6 +23,7 @@ func (s *Store) Server(nodes *Store) (*tls.Config, error) {
 		SessionTicketsDisabled: true,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			config := s.serverConfig(nil)
+			config.VerifyPeerCertificate = s.clients.observe
 			switch {
 			case nodes == nil:
 			case config.ClientAuth == tls.NoClientCert:

@@ -12,6 +12,9 @@ import (
 // pollInterval is how often [Reloader.Run] checks the files for changes.
 const pollInterval = 10 * time.Second
 
+// clientWarnInterval is the minimum time between warnings about client certificates.
+const clientWarnInterval = 24 * time.Hour
+
 // A Reloader reloads the stores of one process together: all of them, or none. Otherwise, one port
 // could switch to a new CA while another port still trusts the old one.
 type Reloader struct {
@@ -61,16 +64,20 @@ func (r *Reloader) Err() error {
 }
 
 // Run polls the files until ctx is done and reloads them when they change. It logs each reload, and
-// one failure for each change.
+// one failure for each change. It also logs the client certificates that are due for renewal.
 func (r *Reloader) Run(ctx context.Context, log *slog.Logger) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	var failedStamps []fileStamps
+	var warnedAt time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
+		}
+		if time.Since(warnedAt) >= clientWarnInterval && r.warnAboutClients(ctx, log) {
+			warnedAt = time.Now()
 		}
 		// A failure can end without a change of the stamps, for example through chmod.
 		stamps, changed := r.statFiles()
@@ -87,6 +94,19 @@ func (r *Reloader) Run(ctx context.Context, log *slog.Logger) {
 		failedStamps = nil
 		r.logReload(ctx, log)
 	}
+}
+
+// warnAboutClients logs each client certificate that is due for renewal, and reports whether there
+// was one.
+func (r *Reloader) warnAboutClients(ctx context.Context, log *slog.Logger) (warned bool) {
+	for _, s := range r.stores {
+		for name, notAfter := range s.clients.expiring(time.Now()) {
+			log.WarnContext(ctx, "a client's certificate expires soon; renew it and copy it to the client",
+				"certificate", name, "not_after", notAfter)
+			warned = true
+		}
+	}
+	return warned
 }
 
 // statFiles returns the stamps of each store's files, and whether any differ from those in use.

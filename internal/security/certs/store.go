@@ -32,6 +32,7 @@ type Options struct {
 type Store struct {
 	opts    Options
 	current atomic.Pointer[bundle]
+	clients clientCertificates
 }
 
 // bundle is the immutable result of one load.
@@ -51,7 +52,7 @@ func Open(opts Options) (*Store, error) {
 	if opts.Node != "" && (opts.Cert == "" || opts.CA == "") {
 		return nil, errors.New("a node needs a certificate, a key and a CA file")
 	}
-	s := &Store{opts: opts}
+	s := &Store{opts: opts, clients: clientCertificates{byName: make(map[string]validity)}}
 	if err := s.Reload(); err != nil {
 		return nil, err
 	}
