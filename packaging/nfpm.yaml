@@ -26,6 +26,8 @@ contents:
   # have changed one. postinstall.sh copies these templates instead. rpm never prompts.
   - {dst: /usr/share/lockd, type: dir}
   - {src: systemd/*.env, dst: /usr/share/lockd/}
+  - {src: systemd/logrotate.conf, dst: /usr/share/lockd/logrotate.conf}
+  - {src: systemd/needrestart.conf, dst: /etc/needrestart/conf.d/lockd.conf}
   - src: systemd/lockd.env
     dst: /etc/lockd/lockd.env
     type: config|noreplace
@@ -66,5 +68,7 @@ rpm:
 overrides:
   deb:
     depends: [procps]
+    recommends: [logrotate]
   rpm:
     depends: [/bin/sh, /usr/sbin/useradd, /usr/bin/kill]
+    recommends: [logrotate]

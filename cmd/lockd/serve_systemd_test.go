@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
@@ -39,7 +40,7 @@ func TestSystemdUnit(t *testing.T) {
 		t.Setenv(line[1], line[2])
 	}
 	stdout, stderr, code := runCheckConfig(t)
-	if code != 0 || strings.Count(stdout, "# LOCKD_") != 6 {
+	if code != 0 || strings.Count(stdout, "# LOCKD_") != 7 {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stderr, stdout)
 	}
 	verifyUnit(t, "lockd.service")
@@ -61,6 +62,22 @@ func TestGatewayUnit(t *testing.T) {
 		}
 	}
 	verifyUnit(t, "lockd-gateway.service")
+}
+
+// TestNeedrestartSkipsUnits evaluates the packaged file as needrestart does.
+func TestNeedrestartSkipsUnits(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	prereq.Programs(t, "perl")
+	script := `use strict; my %nrconf = (override_rc => {qr(^dbus) => 0}); eval shift; die $@ if $@;
+		my $rules = $nrconf{override_rc};
+		print join " ", grep { my $unit = $_; grep { $unit =~ /$_/ && !$rules->{$_} } keys %$rules } @ARGV`
+	const skipped = "dbus.service lockd.service lockd-gateway.service lockd-elect@scheduler.service"
+	args := append([]string{"-e", script, readSystemdFile(t, "needrestart.conf")},
+		strings.Fields(skipped+" lockdown.service nfs-lockd.service")...)
+	if got, err := exec.CommandContext(t.Context(), "perl", args...).CombinedOutput(); string(got) != skipped {
+		t.Errorf("got skipped units %q (error: %v), want %q", got, err, skipped)
+	}
 }
 
 func verifyUnit(t *testing.T, name string) {

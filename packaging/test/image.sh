@@ -26,3 +26,23 @@ start_node "${container[@]}" "${arguments[@]}"
 run_under_lock
 stop_node
 expect '+(65532 )' find rootfs/var/lib/lockd -mindepth 1 -printf '%U '
+
+# --dev ignores the image's data directory.
+rm -r rootfs/var/lib/lockd/*
+start_node "${container[@]}" lockd serve --dev
+run_under_lock
+stop_node
+expect '' ls -A rootfs/var/lib/lockd
+
+# The manual's settings for a published port.
+published=(env LOCKD_LISTEN_CLIENT=0.0.0.0:7400 LOCKD_ADVERTISE_CLIENT=127.0.0.1:7400 "${container[@]}")
+expect '*insecure*' echo "$("${published[@]}" lockd serve --check-config 2>&1 >/dev/null || true)"
+LOCKD_INSECURE=true "${published[@]}" "${arguments[@]}" &
+node=$!
+until "${published[@]}" "${health[@]}" &>/dev/null; do
+	kill -0 "$node" || fail 'the node exited unexpectedly'
+	sleep 0.1
+done
+LOCKD_INSECURE=true "${published[@]}" lockd cluster init
+run_under_lock
+stop_node

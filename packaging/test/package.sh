@@ -97,6 +97,8 @@ echo '# edited' | tee -a "${settings[@]}"
 checksums=$(cksum "${settings[@]}")
 install_package "$new"
 expect "$checksums" cksum "${settings[@]}"
+in_chroot cmp /usr/share/lockd/logrotate.conf /etc/logrotate.d/lockd
+grep -q override_rc "$root/etc/needrestart/conf.d/lockd.conf"
 expect '*name: upgraded*data_dir: /var/lib/lockd *' in_chroot lockd serve --check-config
 expect '*with sudo*' echo "$(lockd serve --check-config 2>&1 || true)"
 expect '!(*@(start|stop|enable|disable)*)' cat "$root/run/systemctl.log"
@@ -115,9 +117,15 @@ remove_package
 units='lockd.service lockd-gateway.service lockd-backup.timer'
 expect "*stop $units*disable $units*" cat "$root/run/systemctl.log"
 expect '' find layers/upper/usr -name '*lockd*'
+[[ ! -e $root/etc/logrotate.d/lockd && ! -e $root/etc/needrestart/conf.d/lockd.conf ]]
 
+echo '/var/log/lockd/*.log {}' >"$root/etc/logrotate.d/audit"
 install_package "$new" # the data must survive removal of the package
+[[ ! -e $root/etc/logrotate.d/lockd ]] # a second rule would make logrotate fail
 echo LOCKD_NAME=upgraded >>"$root/etc/lockd/lockd.env"
 start_service
 expect '*"token"*' lockd show kept -o json
 stop_node
+
+echo LOCKD_LISTEN_CLIENT=10.0.0.1:7400 >>"$root/etc/lockd/lockd.env"
+expect '*will fail at its next start*insecure*' echo "$(install_package "$new" 2>&1)"

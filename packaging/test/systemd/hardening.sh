@@ -35,6 +35,10 @@ restart_with "$tls" 'gossip_key_file: /etc/lockd/gossip.key'
 on 1 'cp /etc/lockd/gossip.key .'
 eventually run_block enable-tls.md#enable-gossip-encryption:2 on 1
 
+for n in 1 2 3; do on "$n" 'sed -i /^LOCKD_INSECURE=/d /etc/lockd/lockd.env'; done
+restart_with "$tls" 'gossip_key_file: /etc/lockd/gossip.key' 'tls_client_ca: /etc/lockd/ca.pem'
+admin 'lockd tls client admin; echo export LOCKD_CERT=admin.pem LOCKD_KEY=admin.key >>admin.env'
+
 eventually expect '!(*warning  bootstrap*)' on 1 'lockd doctor'
 admin 'echo export LOCKD_CACERT=ca.pem >>admin.env'
 expect_lease admin

@@ -29,7 +29,6 @@ as_user "$workstation" 'sh -e renew.sh'
 expect_failure '*10.0.0.1*' admin 'lockd tls check old.pem n2.pem n3.pem'
 
 # Each backup leaves a record in the audit log of its node.
-code_block security.md#rotate-the-audit-log | on 1 'cat >/etc/logrotate.d/lockd'
 expect_backup 1
 for _ in 1 2; do
 	on 1 'logrotate --force /etc/logrotate.conf'

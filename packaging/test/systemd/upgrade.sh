@@ -1,16 +1,29 @@
 # shellcheck shell=bash
 # Clusters of the latest release, deployed as its manual says, upgrade without a prompt. They keep
 # their settings and locks, and can be backed up afterward.
-settings='cat /etc/lockd/lockd.env /etc/lockd-gateway/gateway.env'
+settings='cat /etc/lockd/lockd.env /etc/lockd-gateway/gateway.env /etc/logrotate.d/lockd'
 process='systemctl show --property=MainPID lockd'
+allow_open_ports='echo LOCKD_INSECURE=true >>/etc/lockd/lockd.env'
 
+# upgrade_host N upgrades a host and restarts its node. The operator of an open cluster forgets the
+# upgrade step on host 1, and follows the package's warning instead.
 upgrade_host() {
-	local before
+	local before output
+	MANUAL=$RELEASE_COMMIT code_block security.md#rotate-the-audit-log | on "$1" 'cat >/etc/logrotate.d/lockd'
+	if [[ $deploy == plain_cluster && $1 != 1 ]]; then
+		on "$1" "$allow_open_ports"
+	fi
 	on "$1" 'echo LOCKD_LISTEN_HTTP=127.0.0.1:7404 >>/etc/lockd-gateway/gateway.env'
 	before=$(on "$1" "$settings; $process")
 	download "$1"
-	as_user "$1" "sudo DEBIAN_FRONTEND=noninteractive apt-get install --yes ./${PACKAGE##*/}"
+	output=$(as_user "$1" "sudo DEBIAN_FRONTEND=noninteractive apt-get install --yes ./${PACKAGE##*/} 2>&1")
 	diff <(echo "$before") <(on "$1" "$settings; $process")
+	if [[ $deploy == plain_cluster && $1 == 1 ]]; then
+		expect '*will fail at its next start*insecure*' echo "$output"
+		on "$1" "$allow_open_ports"
+	else
+		expect '*On one node at a time*' echo "$output"
+	fi
 	on "$1" 'systemctl restart lockd'
 	eventually run_block upgrade.md#rolling-upgrade:2 on "$1"
 }
