@@ -24,8 +24,10 @@ func TestPageExamples(t *testing.T) {
 	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	prereq.Programs(t, "curl", "jq")
-	for _, name := range []string{"operations", "enable-tls", "tutorial", "single-node", "security", "rehearsal"} {
+	prereq.Programs(t, "curl", "jq", "go")
+	for _, name := range []string{
+		"operations", "enable-tls", "tutorial", "single-node", "security", "rehearsal", "readme",
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			runScenario(t, name)
@@ -56,9 +58,11 @@ func runScenario(t *testing.T, name string) *docCluster {
 	scratch := t.TempDir()
 	log, errLog := os.Create(filepath.Join(scratch, "log"))
 	program, errProgram := os.Executable()
+	checkout, errCheckout := filepath.Abs(filepath.Join("..", ".."))
+	readText(t, filepath.Join(checkout, "examples", "quickstart", "main.go")) // for the test cache
 	// Every node inherits the write end of this pipe, so EOF means that all nodes have exited.
 	pipeReader, pipeWriter, errPipe := os.Pipe()
-	if err := errors.Join(errLog, errProgram, errPipe, os.Mkdir(c.dir, 0o700)); err != nil {
+	if err := errors.Join(errLog, errProgram, errCheckout, errPipe, os.Mkdir(c.dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*clitest.Timeout)
@@ -66,7 +70,7 @@ func runScenario(t *testing.T, name string) *docCluster {
 	sh := exec.CommandContext(ctx, "sh", "-ec", c.localize(script))
 	sh.Dir, sh.SysProcAttr = c.dir, &syscall.SysProcAttr{Setpgid: true}
 	sh.Stdout, sh.Stderr, sh.ExtraFiles = log, log, []*os.File{pipeWriter, keyboard, terminal}
-	sh.Env = append(os.Environ(),
+	sh.Env = append(os.Environ(), "CHECKOUT="+checkout,
 		"PROGRAM="+program, "UNIT="+unit, "MACHINES="+c.machinesDir, "SCRATCH="+scratch, "no_proxy=*")
 	t.Cleanup(func() {
 		if sh.Process != nil {

@@ -13,9 +13,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// PermitLifetime is how long a permit is valid. The limit keeps a copy of an unused permit from
-// creating a second cluster when hosts are rebuilt later.
-const PermitLifetime = 7 * 24 * time.Hour
+// PermitLifetime is how long a permit is valid. Rebuilt hosts with a copy of an unused permit
+// cannot be distinguished from new ones, so the limit covers only the deployment itself.
+const PermitLifetime = time.Hour
 
 // A permit is the contents of a bootstrap file. It has the effect of Options.Expect, but only for
 // the first data directory that is started with it.
@@ -52,7 +52,7 @@ func claimPermit(path string, self raft.PeerID) (nodes int, err error) {
 	case !p.UsedBy.IsZero() && p.UsedBy != self:
 		return 0, fmt.Errorf("%s was used with an earlier data directory", path)
 	case time.Now().After(p.Expires):
-		return 0, fmt.Errorf("%s expired on %s", path, p.Expires.Format(time.DateOnly))
+		return 0, fmt.Errorf("%s expired at %s", path, p.Expires.Format(time.RFC3339))
 	case p.UsedBy == self:
 		return p.Nodes, nil
 	}

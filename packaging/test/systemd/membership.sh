@@ -1,10 +1,8 @@
 # shellcheck shell=bash
-# Nodes are replaced, added and removed. The status reports the settings that a replacement lacks.
+# Nodes are replaced, added and removed. New nodes get the settings of the others.
 secure_cluster
 hold_lease admin
-for n in 1 2 3; do
-	run_block production.md#add-node-settings on "$n"
-done
+run_block production.md#add-node-settings admin
 run_block operations.md#rolling-restart admin
 
 destroy 2
@@ -12,11 +10,7 @@ rebuild_host 2
 on 2 'systemctl enable --now lockd'
 run_block operations.md#check-the-nodes admin
 await_voters 3
-for setting in protect_quorum job_prefixes; do
-	eventually expect "*$setting differs*" admin 'lockd cluster status 2>&1'
-done
-run_block production.md#add-node-settings on 2
-on 2 'systemctl restart lockd'
+expect '*protect_quorum: true*' on 2 'lockd serve --check-config'
 eventually expect '!(*differs*)' admin 'lockd cluster status 2>&1'
 
 boot 4

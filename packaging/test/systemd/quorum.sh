@@ -1,11 +1,9 @@
 # shellcheck shell=bash
 # With protect_quorum, a host's shutdown waits until the other hosts have a quorum without it.
 secure_cluster
-for n in 1 2 3; do
-	run_block production.md#add-node-settings on "$n"
-done
+run_block production.md#add-node-settings admin
+add_drop_in 3 lockd.service $'[Service]\nTimeoutStopSec=1' # the node must extend it
 run_block operations.md#rolling-restart admin
-expect infinity on 3 'systemctl show --value --property=TimeoutStopUSec lockd'
 
 shut_down 2
 shut_down 3 &

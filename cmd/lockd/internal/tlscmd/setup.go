@@ -1,15 +1,12 @@
 package tlscmd
 
 import (
-	"archive/tar"
-	"bytes"
 	"context"
 	"fmt"
 	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
@@ -17,8 +14,10 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/platform/textfile"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
@@ -26,26 +25,25 @@ import (
 )
 
 const setupHelp = `Generates the files for a cluster with mutual TLS (mTLS), gossip encryption,
-access rules and an audit log. It writes only local files: a CA, a client
-certificate and a web UI credential for the identity "admin", and an archive
-NAME.tar for each node. Extract each archive as root into /etc/lockd on its host
-and start the systemd unit.
+access rules and an audit log, and prints the commands that start it. It writes
+only local files: a CA, a client certificate and a web UI credential for the
+identity "admin", and an archive NAME.tar with each node's /etc/lockd. A node on
+a loopback address also gets NAME.yaml, which "lockd serve --config" runs.
 
-The archives create a cluster only once, and only within seven days, so that
-nodes that later lose their disks cannot create a second one. If you start the
-nodes after that time, run "lockd cluster init" on one of them.
+The files create a cluster only once, and only within an hour, so that a copy
+cannot create a second cluster later. If you start the nodes after that time,
+run "lockd cluster init" on one of them.
 
 IP is the address that the node listens on. Each HOST is an additional DNS name
 or IP address for its certificate. With --join, the nodes are added to a running
 cluster, using the CA, gossip.key and access.yaml in --dir.
 
-setup does not read the running nodes, so a new archive lacks the settings that
-you added to them, such as protect_quorum. Add those settings to each new node
-before you start it.
+If --dir contains settings.yaml, every node also gets the settings in that file.
 
 Examples:
 lockd setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
-lockd setup --join 10.0.0.1,10.0.0.2,10.0.0.3 n4=10.0.0.4`
+lockd setup --join 10.0.0.1,10.0.0.2,10.0.0.3 n4=10.0.0.4
+lockd setup --dir demo n1=127.0.0.11 n2=127.0.0.12 n3=127.0.0.13`
 
 // Names of the files that "lockd setup" writes for the whole cluster.
 const (
@@ -54,6 +52,9 @@ const (
 	accessFile    = "access.yaml"
 	bootstrapFile = "bootstrap.json"
 )
+
+// settingsFile is the operator's optional file of settings for every node.
+const settingsFile = "settings.yaml"
 
 // initialRules is the access file of a new cluster, without the hash of admin.credential and the
 // name that all node certificates share.
@@ -66,18 +67,6 @@ identities:
   backup: # lockd-backup.timer and commands on a node's host use the node's certificate
     certificates: [%s]
     may: [{ see: "", admin: true }]
-`
-
-// backupEnv is a format string for the settings of lockd-backup.service. It takes the node's client
-// address and the configuration directory.
-const backupEnv = `# To turn on scheduled backups, run: systemctl enable --now lockd-backup.timer
-# For a mounted directory, run "systemctl edit lockd-backup" and add RequiresMountsFor=DIR under [Unit].
-#BACKUP_DIR=/var/lib/lockd-backup
-#BACKUP_KEEP=48
-LOCKD_ENDPOINTS=%[1]s
-LOCKD_CACERT=%[2]s/ca.pem
-LOCKD_CERT=%[2]s/node.pem
-LOCKD_KEY=%[2]s/node.key
 `
 
 // Setup returns the command "lockd setup".
@@ -96,6 +85,8 @@ func Setup(p *command.Program) *cli.Command {
 // clusterFiles is the part of a node's archive that is the same on every node.
 type clusterFiles struct {
 	caCert, gossipKey, rules []byte
+
+	settings *yaml.Node // the mapping in settingsFile; nil if there are no settings
 
 	seeds  []string
 	permit []byte // contents of bootstrapFile; nil for nodes that join a running cluster
@@ -133,19 +124,13 @@ func runSetup(_ context.Context, c *command.Context) error {
 	if err != nil {
 		return err
 	}
+	if common.settings, err = readSharedSettings(b.path(settingsFile)); err != nil {
+		return err
+	}
 	for _, node := range nodes {
-		issued, err := b.addNode(node.nodeSpec)
-		if err != nil {
+		if err := b.addNodeFiles(node, common); err != nil {
 			return err
 		}
-		archive, err := nodeArchive(node, b.cluster(), issued, common)
-		if err != nil {
-			return fmt.Errorf("create archive for %s: %w", node.name, err)
-		}
-		b.files = append(b.files, certfile.File{
-			Path: b.path(node.name + ".tar"), Kind: "node archive", Secret: true,
-			Data: archive, Replace: c.Flags.Bool("force"),
-		})
 	}
 	if common.credential != nil { // last, so that the other files keep their positions in the JSON output
 		b.files = append(b.files, certfile.File{
@@ -155,17 +140,68 @@ func runSetup(_ context.Context, c *command.Context) error {
 	if err := b.commit(); err != nil {
 		return err
 	}
-	if !c.Flags.IsSet("join") {
-		c.Infof("on each node, as root: tar -xf NAME.tar -C %s && systemctl enable --now lockd", configDir)
-		return nil
+	b.printStartCommands(nodes, common)
+	if common.credential != nil {
+		b.printClientCommands(nodes)
 	}
-	c.Infof("the archives lack settings that you added to the running nodes, such as protect_quorum and job_prefixes")
-	c.Infof("on each new node, as root:")
-	c.Infof("1. tar -xf NAME.tar -C %s", configDir)
-	c.Infof(`2. compare "lockd serve --check-config" with a running node, and complete %s/lockd.yaml`, configDir)
-	c.Infof(`3. copy that node's drop-ins ("systemctl cat lockd") and the BACKUP_ lines of its backup.env`)
-	c.Infof("4. systemctl enable --now lockd, and likewise lockd-backup.timer if the host saves backups")
 	return nil
+}
+
+// printCommand prints a line of shell to standard error, without a prefix, so that it can be pasted.
+func (b *certBatch) printCommand(format string, args ...any) {
+	if !b.Quiet {
+		fmt.Fprintln(b.Stderr, "  "+output.Sanitize(fmt.Sprintf(format, args...)))
+	}
+}
+
+// shellPath returns the path of a generated file as a shell word. A relative path starts with a
+// dot, because the shell's "." command searches PATH for a bare name.
+func (b *certBatch) shellPath(name string) string {
+	path := b.path(name)
+	if filepath.IsLocal(path) {
+		path = "./" + path
+	}
+	return textvalue.ShellQuote(path)
+}
+
+func (b *certBatch) printStartCommands(nodes []setupNode, common *clusterFiles) {
+	switch {
+	case common.permit != nil:
+		b.Infof("start the nodes within an hour:")
+	case common.settings == nil:
+		b.Infof("if you added settings to the running nodes, put them in %s and repeat this command with --force",
+			b.path(settingsFile))
+		b.Infof("otherwise, start the new nodes:")
+	default:
+		b.Infof("start the new nodes:")
+	}
+	for _, node := range nodes {
+		if node.ip.IsLoopback() {
+			b.printCommand("lockd serve --config %s 2> %s &",
+				b.shellPath(node.name+".yaml"), b.shellPath(node.name+".log"))
+			continue
+		}
+		b.printCommand("ssh %s 'tar -xf - -C %s && systemctl enable --now lockd' < %s",
+			textvalue.ShellQuote("root@"+node.ip.String()), configDir, b.shellPath(node.name+".tar"))
+	}
+}
+
+func (b *certBatch) printClientCommands(nodes []setupNode) {
+	b.Infof("then acquire a lock as %s:", adminName)
+	b.printCommand(". %s", b.shellPath(adminName+".env"))
+	b.printCommand("lockd --timeout 30s lock jobs/first -- echo locked")
+	b.Infof("%s.env sets what every client needs: LOCKD_ENDPOINTS=%s, LOCKD_CACERT, LOCKD_CERT and LOCKD_KEY",
+		adminName, endpointsOf(nodes))
+	b.Infof(`give each application a certificate from "lockd tls client", and a rule in %s`, b.path(accessFile))
+}
+
+// endpointsOf returns the client addresses of the nodes, separated by commas.
+func endpointsOf(nodes []setupNode) string {
+	var endpoints []string
+	for _, node := range nodes {
+		endpoints = append(endpoints, node.address(lockd.DefaultListenClient))
+	}
+	return strings.Join(endpoints, ",")
 }
 
 // setupNodes parses the NAME=IP[,HOST...] arguments.
@@ -211,10 +247,8 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 		rules:  fmt.Appendf(nil, initialRules, access.HashOf(credential), certs.NodeName(b.cluster())),
 		permit: bootstrap.NewPermit(len(nodes), b.now), credential: credential,
 	}
-	var endpoints []string
 	for _, node := range nodes {
 		common.seeds = append(common.seeds, node.address(lockd.DefaultListenGossip))
-		endpoints = append(endpoints, node.address(lockd.DefaultListenClient))
 	}
 	dir, err := filepath.Abs(b.dir)
 	if err != nil {
@@ -223,7 +257,7 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	b.files = append(b.files,
 		certfile.File{Path: b.path(gossipKeyFile), Kind: "gossip key", Secret: true, Data: common.gossipKey},
 		certfile.File{Path: b.path(accessFile), Kind: "access rules", Data: common.rules},
-		certfile.File{Path: b.path(adminName + ".env"), Kind: "shell variables", Data: adminEnv(dir, endpoints)})
+		certfile.File{Path: b.path(adminName + ".env"), Kind: "shell variables", Data: adminEnv(dir, nodes)})
 	return common, b.addClient(adminName)
 }
 
@@ -263,104 +297,15 @@ func (b *certBatch) loadClusterFiles(seeds []string) (*clusterFiles, error) {
 }
 
 // adminEnv returns a shell script that selects the cluster and the administrator's certificate.
-func adminEnv(dir string, endpoints []string) []byte {
+func adminEnv(dir string, nodes []setupNode) []byte {
 	script := []byte("# Load this file with the shell's \".\" command to use the cluster as admin.\n")
 	for _, v := range [][2]string{
-		{"LOCKD_ENDPOINTS", strings.Join(endpoints, ",")},
+		{"LOCKD_ENDPOINTS", endpointsOf(nodes)},
 		{"LOCKD_CACERT", filepath.Join(dir, caName+".pem")},
 		{"LOCKD_CERT", filepath.Join(dir, adminName+".pem")},
 		{"LOCKD_KEY", filepath.Join(dir, adminName+".key")},
 	} {
-		script = fmt.Appendf(script, "export %s='%s'\n", v[0], strings.ReplaceAll(v[1], "'", `'\''`))
+		script = fmt.Appendf(script, "export %s=%s\n", v[0], textvalue.ShellQuote(v[1]))
 	}
 	return script
-}
-
-// Paths, user and file mode that the packaged systemd unit uses.
-const (
-	configDir   = "/etc/lockd"
-	unitDataDir = "/var/lib/lockd"
-	auditLog    = "/var/log/lockd/audit.log"
-	serviceUser = "lockd"
-
-	groupReadableMode = 0o640
-)
-
-// nodeConfig is the configuration file of a node. The systemd unit already sets the data directory,
-// but the file sets it too, for commands that run outside the unit, such as "lockd snapshot restore
-// --config".
-type nodeConfig struct {
-	Name            string   `yaml:"name"`
-	ClusterName     string   `yaml:"cluster_name"`
-	DataDir         string   `yaml:"data_dir"`
-	ListenClient    string   `yaml:"listen_client"`
-	ListenRaft      string   `yaml:"listen_raft"`
-	ListenGossip    string   `yaml:"listen_gossip"`
-	ListenHTTP      string   `yaml:"listen_http"`
-	Join            []string `yaml:"join,flow"`
-	BootstrapFile   string   `yaml:"bootstrap_file,omitempty"`
-	GossipKeyFile   string   `yaml:"gossip_key_file"`
-	TLSCert         string   `yaml:"tls_cert"`
-	TLSKey          string   `yaml:"tls_key"`
-	TLSCA           string   `yaml:"tls_ca"`
-	TLSClientCA     string   `yaml:"tls_client_ca"`
-	AccessFile      string   `yaml:"access_file"`
-	NoLoopbackTrust bool     `yaml:"no_loopback_trust"`
-	Audit           string   `yaml:"audit"`
-}
-
-// nodeArchive returns a tar archive of a node's configuration directory. The archive records the
-// owner of each file by name, so extracting it as root makes the keys readable by the service user
-// only. It contains no entry for the directory itself, so extracting it does not change the
-// directory's permissions.
-func nodeArchive(node setupNode, cluster string, issued *certs.Issued, common *clusterFiles) ([]byte, error) {
-	const dir = configDir + "/"
-	settings := nodeConfig{
-		Name: node.name, ClusterName: cluster, DataDir: unitDataDir,
-		ListenClient: node.address(lockd.DefaultListenClient), ListenRaft: node.address(lockd.DefaultListenRaft),
-		ListenGossip: node.address(lockd.DefaultListenGossip), ListenHTTP: node.address(lockd.DefaultListenHTTP),
-		Join: common.seeds, GossipKeyFile: dir + gossipKeyFile,
-		TLSCert: dir + "node.pem", TLSKey: dir + "node.key", TLSCA: dir + "ca.pem", TLSClientCA: dir + "ca.pem",
-		AccessFile: dir + accessFile, NoLoopbackTrust: true, Audit: auditLog,
-	}
-	var permit []certfile.File
-	if common.permit != nil {
-		settings.BootstrapFile = dir + bootstrapFile
-		// The service user owns secret files, so it can mark this one as used.
-		permit = append(permit, certfile.File{Path: bootstrapFile, Data: common.permit, Secret: true})
-	}
-	cfg, err := yaml.Marshal(settings)
-	if err != nil {
-		return nil, err
-	}
-	var archive bytes.Buffer
-	w := tar.NewWriter(&archive)
-	for _, f := range append([]certfile.File{
-		{Path: "lockd.env", Data: fmt.Appendf(nil, "LOCKD_CONFIG=%slockd.yaml\n", dir)},
-		{Path: "lockd.yaml", Data: cfg},
-		{Path: accessFile, Data: common.rules},
-		{Path: "ca.pem", Data: common.caCert},
-		{Path: "node.pem", Data: issued.CertPEM},
-		{Path: "node.key", Data: issued.KeyPEM, Secret: true},
-		{Path: gossipKeyFile, Data: common.gossipKey, Secret: true},
-		{Path: "backup.env", Data: fmt.Appendf(nil, backupEnv, settings.ListenClient, configDir)},
-	}, permit...) {
-		header := &tar.Header{
-			Name: f.Path, Size: int64(len(f.Data)), ModTime: time.Now().Truncate(time.Second),
-			Mode: groupReadableMode, Uname: "root", Gname: serviceUser,
-		}
-		if f.Secret {
-			header.Mode, header.Uname = certfile.SecretFileMode, serviceUser
-		}
-		if err := w.WriteHeader(header); err != nil {
-			return nil, err
-		}
-		if _, err := w.Write(f.Data); err != nil {
-			return nil, err
-		}
-	}
-	if err := w.Close(); err != nil {
-		return nil, err
-	}
-	return archive.Bytes(), nil
 }

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -67,5 +68,78 @@ func TestSetupCredentialIdentifiesAdmin(t *testing.T) {
 	hash := access.HashOf([]byte(files["admin.credential"]))
 	if identity, err := rules.Identify(access.AuthInfo{Credential: &hash}); err != nil || identity.Name != "admin" {
 		t.Errorf("Identify = %+v, %v; want admin", identity, err)
+	}
+}
+
+func TestSetupPrintsRemainingCommands(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const start = " 'tar -xf - -C /etc/lockd && systemctl enable --now lockd' < "
+	const lock = "lockd --timeout 30s lock jobs/first -- echo locked"
+	for _, test := range []struct {
+		args string
+		want []string
+	}{
+		{"n1=10.0.0.1 n2=fd00::2", []string{
+			"ssh root@10.0.0.1" + start + "./n1.tar", "ssh root@fd00::2" + start + "./n2.tar", ". ./admin.env", lock,
+		}},
+		{"--join 10.0.0.1 n3=10.0.0.3", []string{"ssh root@10.0.0.3" + start + "./n3.tar"}},
+		{"--dir a;b n1=127.0.0.11", []string{
+			"lockd serve --config './a;b/n1.yaml' 2> './a;b/n1.log' &", ". './a;b/admin.env'", lock,
+		}},
+		{"--dir quiet -q n1=10.0.0.1", nil},
+	} {
+		_, stderr, code := clitest.RunInProcess(t, commands, strings.Fields("setup "+test.args)...)
+		var got []string
+		for line := range strings.SplitSeq(stderr, "\n") {
+			if command, ok := strings.CutPrefix(line, "  "); ok {
+				got = append(got, command)
+			}
+		}
+		if diff := cmp.Diff(test.want, got); code != 0 || diff != "" {
+			t.Errorf("lockd setup %s: exit code %d, commands (-want +got):\n%s\n%s", test.args, code, diff, stderr)
+		}
+	}
+}
+
+func TestSetupGivesSharedSettingsToEveryNode(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write := func(text string) {
+		if err := os.WriteFile(settingsFile, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const settings = "protect_quorum: true\njob_prefixes: [jobs/]\n"
+	write(settings)
+	clitest.GenerateFiles(t, commands, ".", "setup n1=127.0.0.11")
+	clitest.GenerateFiles(t, commands, ".", "setup --join 127.0.0.11 n2=127.0.0.12")
+	files := clitest.DirContents(t, ".")
+	for _, name := range []string{"n1.tar", "n1.yaml", "n2.tar", "n2.yaml"} {
+		if !strings.Contains(files[name], "audit.log\n"+settings) {
+			t.Errorf("%s lacks the settings", name)
+		}
+	}
+	for text, want := range map[string]string{
+		"protect_qorum: true": `settings.yaml:1: unknown key "protect_qorum"`,
+		"TLS-Client-CA: x":    "settings.yaml: remove tls_client_ca",
+		"[a]":                 "expected a mapping",
+		"# no settings":       "put them in settings.yaml",
+	} {
+		write(text)
+		_, stderr, _ := clitest.RunInProcess(t, commands, "setup", "--join", "10.0.0.1", "n3=10.0.0.3")
+		if !strings.Contains(stderr, want) {
+			t.Errorf("settings %q: got %q, want %q", text, stderr, want)
+		}
+	}
+}
+
+// TestSetupArchiveExpiresWithinAnHour checks that an archive that is kept cannot create a cluster
+// on hosts that are rebuilt later.
+func TestSetupArchiveExpiresWithinAnHour(t *testing.T) {
+	dir := t.TempDir()
+	clitest.GenerateFiles(t, commands, dir, "setup n1=10.0.0.1")
+	_, rest, _ := strings.Cut(clitest.DirContents(t, dir)["n1.tar"], `"expires":"`)
+	text, _, _ := strings.Cut(rest, `"`)
+	if expires, err := time.Parse(time.RFC3339, text); err != nil || expires.After(time.Now().Add(time.Hour)) {
+		t.Errorf("the bootstrap file expires at %q (error: %v), want within an hour", text, err)
 	}
 }

@@ -133,6 +133,7 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 		{"setup n2=0.0.0.0", "invalid host", exit.Usage},
 		{"setup n2=10.0.0.2 n3=10.0.0.2", "same address", exit.Usage},
 		{"setup n2=10.0.0.2 --join n1:0", "invalid --join", exit.Usage},
+		{"setup access=127.0.0.2 --join n1 --force", "reserved", exit.Usage},
 		{"setup n1=10.0.0.1 --join n2", "use --force", exit.Failure},
 	} {
 		stdout, stderr, code := clitest.RunInProcess(t, commands, strings.Fields(test.command)...)

@@ -69,7 +69,6 @@ new_hosts() {
 secure_cluster() {
 	new_hosts
 	expect '*locked' run_block secure-cluster.md#start-the-cluster admin
-	admin 'rm n?.tar'
 	await_voters 3
 }
 
