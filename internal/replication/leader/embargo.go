@@ -10,7 +10,7 @@ import (
 
 // EndWait ends the embargo, which is the period after a restore or recovery during which the
 // cluster grants no locks. It returns when this node has applied the change. The result is the time
-// that the embargo had left, or zero if there was no embargo.
+// that the embargo had left, or zero if there was no embargo. The token counter is raised first.
 //
 // The node must be the leader of term. After an error that wraps raft.ErrUnknown, the embargo may
 // or may not have ended.
@@ -29,5 +29,8 @@ func (l *Leader) EndWait(ctx context.Context, term raft.Term) (remaining time.Du
 	if remaining == 0 {
 		return 0, nil
 	}
+	l.mu.Lock()
+	l.tokens.raisedIn = nil // propose waits for a new raise
+	l.mu.Unlock()
 	return remaining, (&leadership{Leader: l, core: core}).propose(ctx, &locktable.EndEmbargo{Term: uint64(term)})
 }

@@ -123,6 +123,9 @@ func (l *Leader) Applied(a replica.Applied) {
 		return
 	}
 	l.isUpgraded = a.Table.Version() >= locktable.MinVersion
+	if a.Data == nil { // a configuration change, or the first entry of a term
+		l.tokens.isOutdated = true
+	}
 	l.core.Applied(l.now(), a)
 	if (!l.core.Serving() && a.Term == l.core.term) || l.core.NeedsIteration(a.Table) {
 		signal(l.wake)

@@ -20,14 +20,14 @@ const maxClockGap = 2 * time.Second
 // A gap can also be a clock that is briefly wrong, and a raise cannot be undone. After a gap, the
 // leader therefore reads the clocks only once a command is waiting.
 //
-// The counter is also raised when an embargo ends, because the clocks of the replaced cluster may
-// have been ahead by up to the length of the embargo.
+// The counter is also raised when an embargo ends and after the members have changed, because a new
+// or restored cluster starts from the clock of one node, which the other nodes can then outvote.
 type tokenGuard struct {
 	lastWall time.Time // the latest reading of the wall clock, without its monotonic part
 
 	raisedIn   *Core         // the term for which the counter is known to be raised, or nil
 	embargoEnd time.Duration // cluster time at which to raise it again, or 0
-	hasGap     bool          // the wall clock has had a gap since the last raise began
+	isOutdated bool          // a clock gap or a membership change has followed the last raise
 	raising    bool
 	// changed is closed when a raise or the term ends. It is nil unless a goroutine waits.
 	changed chan struct{}
@@ -42,13 +42,13 @@ func (l *Leader) mustRaiseLocked(now time.Time) bool {
 	}
 	wall := now.Round(0)
 	if wall.Sub(g.lastWall) > maxClockGap {
-		g.hasGap = true
+		g.isOutdated = true
 	}
 	if g.embargoEnd != 0 && l.core.Stamp(now.Sub(l.clock.Start())) >= g.embargoEnd {
 		g.raisedIn, g.embargoEnd = nil, 0
 	}
 	g.lastWall = wall
-	return g.hasGap || g.raising || g.raisedIn != l.core
+	return g.isOutdated || g.raising || g.raisedIn != l.core
 }
 
 // startRaise raises the token counter in the background if that is necessary.
@@ -63,7 +63,7 @@ func (l *leadership) startRaise(ctx context.Context) {
 	if isAwaited || g.raisedIn != l.core {
 		g.raising = true
 		g.raisedIn = l.core
-		g.hasGap = false
+		g.isOutdated = false
 		l.wg.Go(func() { l.raise(ctx) })
 	}
 }

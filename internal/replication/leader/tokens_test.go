@@ -68,10 +68,14 @@ func TestTokensFollowTheClockAfterEveryInterruption(t *testing.T) {
 		time.Sleep(1900 * time.Millisecond) // the loop has not noticed the gap yet
 		n.wantTokenFrom(2032)
 
+		n.year.Store(2033)
+		n.apply(3, nil) // a configuration change
+		n.wantTokenFrom(2033)
+
 		for i, year := range []int64{1970, 2025, 2200} {
 			n.year.Store(year)
 			n.becomeLeader(raft.Term(4 + i))
-			n.wantTokenFrom(2032)
+			n.wantTokenFrom(2033)
 		}
 	})
 }
@@ -96,6 +100,23 @@ func TestTokensAreRaisedBeforeTheEmbargoEnds(t *testing.T) {
 			}
 		})
 	})
+}
+
+func TestEndWaitRaisesTokensButNeverLowersThem(t *testing.T) {
+	for _, year := range []int64{2029, 2031} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newClockedNode(t, 2030)
+			n.apply(1, locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1, Exact: true}))
+			n.apply(1, locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{2}, Wait: time.Hour, Exact: true}))
+			n.becomeLeader(2)
+			time.Sleep(time.Second)
+			n.year.Store(year)
+			if remaining, err := n.leader.EndWait(t.Context(), 2); remaining == 0 || err != nil {
+				t.Fatalf("EndWait = %v, %v; want the rest of the embargo", remaining, err)
+			}
+			n.wantTokenFrom(max(year, 2030))
+		})
+	}
 }
 
 func TestClockErrorBetweenCommandsDoesNotRaiseTokens(t *testing.T) {
