@@ -197,6 +197,24 @@ func TestRestoreWarnsAboutNamesOfAnotherNode(t *testing.T) {
 	h.expect(restore, exit.Failure, "empty the data directory and restore again")
 }
 
+func TestRestoreDoesNotGuessNamesOfInstalledNode(t *testing.T) {
+	tier.System(t)
+	h := newInstalledHost(t)
+	h.startNode(adminOnlyRules)
+	h.expect("snapshot save s.snap", 0, "")
+	const dropIn = "etc/systemd/system/lockd.service.d/name.conf"
+	const restore = "snapshot restore s.snap --data-dir data --replace"
+	h.write(dropIn, "Environment=LOCKD_NAME=%b")
+	h.expect(restore, exit.Usage, "pass the node's --name and --cluster-name")
+	h.expect("cluster recover", exit.Usage, "cannot expand %b")
+	h.expect(restore+" --name lockd-7 --cluster-name lockd", 0, "start lockd-7")
+	h.write(dropIn, "Environment=LOCKD_NAME=%N-7")
+	if err := os.Symlink("data", "link"); err != nil {
+		t.Fatal(err)
+	}
+	h.expect("snapshot restore s.snap --data-dir link --replace", 0, "start lockd-7")
+}
+
 func TestChecksWithoutRunningNode(t *testing.T) {
 	tier.System(t)
 	h := newInstalledHost(t)

@@ -86,6 +86,9 @@ func (c *Context) readInstalledNode(flags config.FlagSet) localNode {
 	if err = errors.Join(unitErr, err); err != nil {
 		err = fmt.Errorf("read the settings of %s: %w", installed.Node, withPermissionAdvice(err))
 	}
+	if errors.Is(err, installed.ErrUnexpanded) && !c.IsOneOf("snapshot restore") {
+		err = fmt.Errorf("%w\nselect the node with the command's flags, such as --data-dir or --endpoints", err)
+	}
 	return localNode{settings: settings, unit: unit, err: err}
 }
 
@@ -134,7 +137,7 @@ func (c *Context) nodeSettings() (*config.Config, error) {
 	case c.local.settings == nil:
 		settings, err := config.Load(c.Flags.String("config"), c.Flags, c.IsOnCommandLine)
 		if err == nil && c.IsOneOf("snapshot restore") {
-			c.completeRestoreSettings(settings)
+			err = c.completeRestoreSettings(settings)
 		}
 		return settings, err
 	case c.local.unit == nil: // --config may be a pipe, which cannot be read again
@@ -152,19 +155,25 @@ func (c *Context) nodeSettings() (*config.Config, error) {
 
 // completeRestoreSettings supplies the names of the installed node to a restore into its data
 // directory, and warns about other names. The directory itself is never implied, because a restore
-// can create the default one, and a rehearsal must not replace the node's data.
-func (c *Context) completeRestoreSettings(settings *config.Config) {
+// can create the default one, and a rehearsal must not replace the node's data. It fails if it
+// needs names that it cannot read, because the node would reject data with other names.
+func (c *Context) completeRestoreSettings(settings *config.Config) error {
 	node := c.readInstalledNode(nil)
 	if node.unit == nil || !node.isInUse() {
-		return
+		return nil
 	}
 	dir := node.settings.DataDir
-	if absolute, _ := filepath.Abs(settings.DataDir); absolute != filepath.Clean(dir) {
+	isNodeDir := isSameDir(settings.DataDir, dir)
+	mayBeNodeDir := isNodeDir || errors.Is(node.err, installed.ErrUnexpanded)
+	if node.err != nil && mayBeNodeDir && (!settings.IsSet("name") || !settings.IsSet("cluster-name")) {
+		return fmt.Errorf("%w\npass the node's --name and --cluster-name", node.err)
+	}
+	if !isNodeDir {
 		if !c.Flags.IsSet("data-dir") {
 			c.Warnf("restoring into %s, which %s does not use; to restore that node, pass --data-dir %s",
 				settings.DataDir, installed.Node, dir)
 		}
-		return
+		return nil
 	}
 	if !settings.IsSet("name") {
 		settings.Name = node.settings.Name
@@ -178,4 +187,13 @@ func (c *Context) completeRestoreSettings(settings *config.Config) {
 			"data; to restore that node, omit --name and --cluster-name",
 			settings.Name, settings.ClusterName, installed.Node, node.settings.Name, node.settings.ClusterName)
 	}
+	return nil
+}
+
+// isSameDir reports whether two paths name the same directory, which need not exist.
+func isSameDir(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	absolute, _ := filepath.Abs(a)
+	return absolute == filepath.Clean(b) || (errA == nil && errB == nil && os.SameFile(infoA, infoB))
 }

@@ -16,6 +16,8 @@ func (r *Report) CheckUnit(unit *installed.Unit, readErr error, settings *config
 	switch {
 	case errors.Is(readErr, fs.ErrPermission):
 		r.AddOK(check, "this node", "the settings of %s are checked only with sudo", installed.Node)
+	case errors.Is(readErr, installed.ErrUnexpanded):
+		r.AddWarning(check, "this node", "replace it with its value, or pass the node's settings", "%v", readErr)
 	case readErr != nil:
 		r.AddWarning(check, "this node", "correct the settings, or the next start fails", "%v", readErr)
 	case !settings.Dev && !unit.RequiresMount(settings.DataDir):

@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// The formats are those of systemd.syntax(7), and of EnvironmentFile in systemd.exec(5). Specifiers
-// such as %H and C escapes such as \x20 are not expanded.
+// The formats are those of systemd.syntax(7), and of EnvironmentFile in systemd.exec(5).
 
 const quoted = `"(?:\\.|[^"\\])*"|'[^']*'`
 

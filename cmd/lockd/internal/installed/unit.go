@@ -31,7 +31,11 @@ type Unit struct {
 	// Environment includes the flags of the unit's command, as their variables.
 	config.Environment
 
-	mounts []string // RequiresMountsFor
+	mounts     []string // RequiresMountsFor
+	specifiers specifiers
+	// unexpanded has the errors for the variables whose values are unknown. They matter only if
+	// lockd or the unit's command uses the variable.
+	unexpanded map[string]error
 }
 
 // A directive is the value of one assignment in a unit file.
@@ -41,10 +45,14 @@ type directive struct{ value, file string }
 // root, which is empty except in tests.
 //
 // Read returns nil unless the unit runs the executable of this process. Development builds and
-// tests are therefore independent of the host's installation. If a file is unreadable, Read returns
-// the remaining settings together with the error.
+// tests are therefore independent of the host's installation. If a file is unreadable or a
+// specifier is unknown, Read returns the remaining settings together with the error.
 func Read(root, name string) (*Unit, error) {
 	var errs []error
+	u := &Unit{
+		Dir: "/", Variables: map[string]config.Variable{},
+		specifiers: newSpecifiers(name), unexpanded: map[string]error{},
+	}
 	directives, runsSelf := map[string][]directive{}, false
 	for _, file := range unitFiles(root, name) {
 		text, err := os.ReadFile(file)
@@ -55,7 +63,8 @@ func Read(root, name string) (*Unit, error) {
 				delete(directives, key)
 			}
 			// An overridden command counts too, because its replacement may be a wrapper script.
-			if key == "ExecStart" && slices.ContainsFunc(splitWords(value), isSelf) {
+			expanded, _ := u.specifiers.expand(value, file) // apply reports the error
+			if key == "ExecStart" && slices.ContainsFunc(splitWords(expanded), isSelf) {
 				runsSelf = true
 			}
 		}
@@ -63,7 +72,6 @@ func Read(root, name string) (*Unit, error) {
 	if !runsSelf {
 		return nil, nil
 	}
-	u := &Unit{Dir: "/", Variables: map[string]config.Variable{}}
 	return u, errors.Join(append(errs, u.apply(directives))...)
 }
 
@@ -94,40 +102,91 @@ func isSelf(path string) bool {
 	return selfErr == nil && otherErr == nil && filepath.IsAbs(path) && os.SameFile(self, other)
 }
 
+// directoryRoots maps the directives that create a directory to the specifier of its parent.
+// systemd passes the path in a variable, such as STATE_DIRECTORY for StateDirectory.
+var directoryRoots = map[string]string{
+	"Cache": "%C", "Configuration": "%E", "Logs": "%L", "Runtime": "%t", "State": "%S",
+}
+
 // apply evaluates the directives, in order of increasing precedence.
 func (u *Unit) apply(directives map[string][]directive) error {
 	var errs []error
+	expand := func(d directive) string {
+		value, err := u.specifiers.expand(d.value, d.file)
+		errs = append(errs, err)
+		return value
+	}
 	for _, d := range directives["RequiresMountsFor"] {
-		u.mounts = append(u.mounts, splitWords(d.value)...)
+		value, _ := u.specifiers.expand(d.value, d.file) // an unknown path matches no directory
+		u.mounts = append(u.mounts, splitWords(value)...)
 	}
 	for _, d := range directives["WorkingDirectory"] {
-		u.Dir = strings.TrimPrefix(d.value, "-")
+		u.Dir = strings.TrimPrefix(expand(d), "-")
+	}
+	u.assign("CREDENTIALS_DIRECTORY=%d", "")
+	for kind, root := range directoryRoots {
+		for _, d := range directives[kind+"Directory"] {
+			u.assign(strings.ToUpper(kind)+"_DIRECTORY="+root+"/"+d.value, d.file)
+		}
 	}
 	for _, d := range directives["Environment"] {
-		for _, word := range splitWords(d.value) {
-			name, value, _ := strings.Cut(word, "=")
-			u.Variables[name] = config.Variable{Value: value, Source: d.file}
+		for _, word := range unitWord.FindAllString(d.value, -1) {
+			u.assign(word, d.file)
 		}
 	}
 	for _, d := range directives["EnvironmentFile"] {
-		file, isOptional := strings.CutPrefix(d.value, "-")
+		errs = append(errs, u.readEnvironmentFiles(expand(d)))
+	}
+	for _, d := range directives["ExecStart"] {
+		command := os.Expand(expand(d), func(name string) string {
+			errs = append(errs, u.unexpanded[name])
+			return u.Get(name)
+		})
+		u.applyFlags(splitWords(command), d.file)
+	}
+	for _, name := range slices.Sorted(maps.Keys(u.unexpanded)) {
+		if strings.HasPrefix(name, "LOCKD_") {
+			errs = append(errs, u.unexpanded[name])
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// assign evaluates a possibly quoted word of the form NAME=VALUE.
+func (u *Unit) assign(word, file string) {
+	word, err := u.specifiers.expand(word, file)
+	name, value, _ := strings.Cut(unquote(word), "=")
+	u.set(name, value, file)
+	u.unexpanded[name] = err
+}
+
+func (u *Unit) set(name, value, file string) {
+	u.Variables[name] = config.Variable{Value: value, Source: file}
+	delete(u.unexpanded, name)
+}
+
+// readEnvironmentFiles evaluates the value of EnvironmentFile, which may contain wildcards.
+func (u *Unit) readEnvironmentFiles(value string) error {
+	pattern, isOptional := strings.CutPrefix(value, "-")
+	files, _ := filepath.Glob(pattern)
+	if len(files) == 0 {
+		files = []string{pattern} // ReadFile reports the reason
+	}
+	var errs []error
+	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if !isOptional || !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 		for name, value := range envAssignments(string(text)) {
-			u.Variables[name] = config.Variable{Value: value, Source: file}
+			u.set(name, value, file)
 		}
-	}
-	for _, d := range directives["ExecStart"] {
-		u.applyFlags(d)
 	}
 	return errors.Join(errs...)
 }
 
 // applyFlags converts the node settings in a command line to variables.
-func (u *Unit) applyFlags(command directive) {
-	words := splitWords(os.Expand(command.value, u.Get))
+func (u *Unit) applyFlags(words []string, file string) {
 	for i, word := range words {
 		name, value, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
 		isSetting := name == "config" || len(config.Flags(name)) > 0
@@ -140,7 +199,7 @@ func (u *Unit) applyFlags(command directive) {
 		if !hasValue {
 			value = cmp.Or(value, "true")
 		}
-		u.Variables[cmdline.Variable(name)] = config.Variable{Value: value, Source: command.file}
+		u.set(cmdline.Variable(name), value, file)
 	}
 }
 

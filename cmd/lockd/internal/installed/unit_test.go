@@ -3,6 +3,7 @@
 package installed_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -59,6 +60,7 @@ func TestReadFollowsSystemd(t *testing.T) {
 	want := map[string]string{
 		"FILE": "file", "ORDER": "b", "SPACE": "a b", "SINGLE": "a\\b\nINNER=1", "DOUBLE": `a"\b`, "JOINED": "a,b",
 		"LITERAL": "it's 'a' # $b", "EMPTY": "", "LOCKD_PPROF": "true", "LOCKD_NAME": "b", "LOCKD_CONFIG": "/c.yaml",
+		"CREDENTIALS_DIRECTORY": "/run/credentials/lockd.service",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("variables (-want +got):\n%s", diff)
@@ -66,6 +68,45 @@ func TestReadFollowsSystemd(t *testing.T) {
 	for dir, want := range map[string]bool{"/a": true, "/srv/lockd": true, "/ab": false, "/": false} {
 		if got := unit.RequiresMount(dir); got != want {
 			t.Errorf("RequiresMount(%q) = %t", dir, got)
+		}
+	}
+}
+
+func TestReadExpandsSpecifiers(t *testing.T) {
+	unit, err := read(t, map[string]string{
+		unitFile: "ExecStart=SELF serve --data-dir ${STATE_DIRECTORY}/data --config %E/%N.yaml\nStateDirectory=%p\n" +
+			"Environment=LOCKD_NAME=%H 'PERCENT=5% %%H' UNUSED=%b FILE=%b\nEnvironmentFile=ROOT/%N.*\n" +
+			"RequiresMountsFor=%S/lockd\n",
+		"lockd.env": "FILE=%H",
+	})
+	host, hostErr := os.Hostname()
+	if err := errors.Join(err, hostErr); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{
+		"LOCKD_DATA_DIR": "/var/lib/lockd/data", "LOCKD_CONFIG": "/etc/lockd.yaml", "LOCKD_NAME": host,
+		"PERCENT": "5% %H", "FILE": "%H",
+	} {
+		if got := unit.Get(name); got != want {
+			t.Errorf("%s = %q, want %q", name, got, want)
+		}
+	}
+	if !unit.RequiresMount("/var/lib/lockd") {
+		t.Error("RequiresMount = false for the directory of a specifier")
+	}
+}
+
+func TestReadReportsUnknownSpecifiersInSettings(t *testing.T) {
+	for line, want := range map[string]string{
+		"Environment=LOCKD_NAME=%b":                        "%b",
+		`Environment=LOCKD_NAME=n\x31`:                     `\x`,
+		"EnvironmentFile=-/%a.env":                         "%a",
+		"WorkingDirectory=%Y":                              "%Y",
+		"Environment=N=%q\nExecStart=SELF serve --name $N": "%q",
+	} {
+		_, err := read(t, map[string]string{unitFile: "ExecStart=SELF serve\n" + line})
+		if !errors.Is(err, installed.ErrUnexpanded) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got error %v, want one that names %s", line, err, want)
 		}
 	}
 }
