@@ -46,15 +46,12 @@ func (n *node) serveEndWait(ctx context.Context, _ struct{}) (CommandResult, err
 }
 
 // applyRestoreSettings handles Config.NoWait and Config.TokenFloor on a node of an existing
-// cluster, and logs a warning about a setting that has no effect.
+// cluster. It logs a warning about a setting that has no effect, and about an embargo that remains.
 //
 // NoWait ends the embargo only on the node that was restored or recovered. On any other node, the
 // setting may be left over from an earlier restore, and must not override the operator's current
 // choice.
 func (n *node) applyRestoreSettings(ctx context.Context) {
-	if !n.config.NoWait && n.config.TokenFloor == 0 {
-		return
-	}
 	index, err := n.raft.Read(ctx)
 	if err != nil || n.state.Wait(ctx, index) != nil {
 		return // the node is stopping
@@ -75,6 +72,10 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 		)
 	}
 	switch {
+	case !n.config.NoWait && remaining > 0:
+		n.log.Warn("the cluster was restored and grants no locks until an operator runs lockd cluster end-wait, "+
+			"or the embargo ends; run it once no client relies on a lock of the old cluster",
+			slog.Duration("remaining", remaining))
 	case !n.config.NoWait:
 	case remaining == 0:
 		n.log.Warn("--no-wait is set and no wait remains; remove it, or it ends the wait when this node is restored")

@@ -33,9 +33,11 @@ type RestoreOptions struct {
 	// required if the wall clock is inconsistent with the known tokens or file times.
 	TokenFloor uint64
 	// WaitFor is the duration of the embargo: the period after startup during which no locks are
-	// granted, so that the sessions of the old cluster expire first. NoWait disables the embargo.
+	// granted, so that the holds of the old cluster expire first. It must cover the longest TTL of
+	// any session, lease or key. NoWait disables the embargo.
 	//
-	// If neither is set, the embargo lasts for DefaultWaitFor, or for the remaining embargo of the
+	// If neither is set, the cluster grants no locks until [Server.EndWait] is called, or until
+	// every possible lease has expired: for DefaultWaitFor, or for the remaining embargo of the
 	// snapshot or of the replaced node if that is longer.
 	WaitFor time.Duration
 	NoWait  bool
@@ -73,7 +75,8 @@ type Restored = nodetypes.Restored
 
 // Restore creates the data directory of the first node of a new cluster from a snapshot. The new
 // cluster keeps the snapshot's leases, but not its sessions or their locks. It issues higher tokens
-// than the old cluster.
+// than the old cluster. By default, it grants no locks until [Server.EndWait] is called; see
+// [RestoreOptions.WaitFor].
 //
 // Restore works offline, on one node. Start that node afterward with its usual configuration, and
 // then the other nodes with empty directories. Do not restore the snapshot on every node: a node
@@ -156,7 +159,7 @@ var (
 // after the old cluster has permanently lost its majority. The new state includes every entry in
 // the node's log, committed or not; entries that only other nodes had are lost. As after [Restore],
 // leases and values are kept, all sessions and their locks end, and tokens continue above the old
-// ones. The new cluster grants no locks during an initial period, the embargo.
+// ones. By default, the new cluster grants no locks until [Server.EndWait] is called.
 //
 // Start the node with its usual configuration, and then the other nodes with empty directories. The
 // new cluster has its own ID, so it admits no node that still has old data.

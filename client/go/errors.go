@@ -231,7 +231,8 @@ func codeError(code wire.Code, text string) error {
 func codeDetail(code wire.Code) string {
 	switch code {
 	case wire.Embargo:
-		return "the cluster was restored and grants no locks until all previous sessions have expired"
+		return "the cluster was restored and grants no locks until an operator runs lockd cluster end-wait, " +
+			"or its embargo ends"
 	case wire.TooManyHolds, wire.TooManyWaits:
 		return code.String() + " in this session; open another one with NewSession"
 	case wire.TooManyPerLock:

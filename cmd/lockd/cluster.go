@@ -356,11 +356,11 @@ func endWaitCommand(p *program) *cli.Command {
 		Name: "end-wait", Usage: "End the embargo that follows a restore or recovery",
 		UsageText: "lockd cluster end-wait [flags]",
 		Description: `A restored or recovered cluster starts with an embargo: it grants no locks until
-the locks of the old cluster have expired. This command ends the embargo early,
-so that the cluster grants locks immediately.
+you run this command, or until the time that was set with --wait has passed.
 
-Run the command only after all clients have stopped relying on the locks and
-leases of the old cluster. It has no effect if there is no embargo.
+Run the command once no client relies on a lock of the old cluster. That is the
+case when the old cluster has been stopped for longer than the longest TTL of
+any session, lease or key. The command has no effect if there is no embargo.
 
 Examples:
 lockd cluster end-wait    # only after all old holders have stopped`,

@@ -94,7 +94,9 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 		return err
 	}
 	c.Warn(result.Warnings...)
+	c.warnIfClockUnsynchronized(options.TokenFloor)
 	if c.JSON {
+		c.printEmbargo(result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
 		return c.PrintJSON(recoveryView{
 			Name:          result.Name,
 			ClusterName:   result.ClusterName,
@@ -114,8 +116,7 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 	}
 	c.Infof("recovered %s as node %s of a new cluster %q at index %d; new fencing tokens start above %d",
 		options.DataDir, result.Name, result.ClusterName, result.Index, result.Seed)
-	c.printEmbargo(result.WaitFor, result.RemainingEmbargo)
-	c.warnAboutLostLeases(result.WaitFor, "after this node's last entry")
+	c.printEmbargo(result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
 	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
 	c.printNextSteps(result.Name, result.Before)
 	return nil

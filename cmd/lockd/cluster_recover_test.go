@@ -51,7 +51,7 @@ func TestClusterRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, stderr, code = clitest.Run(t, "", "cluster", "recover", "--data-dir", copied, "--yes", "--wait=15s")
-	if code != 0 || !strings.Contains(stderr, "after this node's last entry are lost") {
+	if code != 0 || !strings.Contains(stderr, "longest TTL in the data, which is 5h") {
 		t.Errorf("short embargo: got exit code %d (want 0 and a warning about leases), stderr: %s", code, stderr)
 	}
 	stdout, stderr, code := clitest.Run(t, "", "cluster", "recover", "--data-dir", dir,

@@ -147,7 +147,7 @@ func TestClusterStatusReportsOtherMembers(t *testing.T) {
 		"warning cluster: one zone": func(_ *lockd.NodeStatus, h *lockd.ClusterHealth) {
 			h.Warnings = []lockd.HealthWarning{{Check: "zones", Message: "one zone"}}
 		},
-		"warning cluster: the cluster was restored and grants no locks for another 42s": func(
+		"warning cluster: the cluster was restored and grants no locks until an operator ends the wait": func(
 			s *lockd.NodeStatus, _ *lockd.ClusterHealth,
 		) {
 			s.GrantsIn = 42000

@@ -184,5 +184,5 @@ func TestRestoreReportsKeysWithoutExpiry(t *testing.T) {
 	restore := func() string { return "snapshot restore " + file + " --name n1 --data-dir " + t.TempDir() + "/data" }
 	checkCommand(t, "", "snapshot inspect -o json "+file, 0, `"keys_without_expiry": 1`)
 	checkCommand(t, "", restore(), 0, "has 1 key without an expiry")
-	checkCommand(t, "", restore()+" -o json", 0, `"wait_ms": 600000`)
+	checkCommand(t, "", restore()+" -o json", 0, `"wait_ms": 2592000000`)
 }

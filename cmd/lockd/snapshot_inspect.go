@@ -49,7 +49,8 @@ type snapshotView struct {
 	RemainingEmbargoMillis int64 `json:"grants_in_ms,omitempty"`
 	KeysWithoutExpiry      int   `json:"keys_without_expiry,omitempty"`
 	// Undated reports that SavedAt is only the modification time of the source.
-	Undated bool `json:"undated,omitempty"`
+	Undated          bool  `json:"undated,omitempty"`
+	LongestTTLMillis int64 `json:"longest_ttl_ms"`
 }
 
 func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
@@ -69,6 +70,7 @@ func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
 		apitypes.Milliseconds(info.RemainingEmbargo),
 		info.KeysWithoutExpiry,
 		info.Undated,
+		apitypes.Milliseconds(info.LongestTTL),
 	}
 }
 
@@ -97,10 +99,11 @@ func runSnapshotInspect(_ context.Context, c *cmdContext) error {
 		{"as of", fmt.Sprintf("index %d, term %d", info.Index, info.Term)},
 		{"locks", strconv.Itoa(info.Locks)},
 		{"sessions", strconv.Itoa(info.Sessions)},
+		{"longest TTL", formatOptionalDuration(info.LongestTTL)},
 		{"newest token", strconv.FormatUint(info.Token, 10)},
 		{"cluster time", apitypes.ApproxDuration(info.Clock)},
 		{"incarnation", hex.EncodeToString(info.Incarnation[:])},
-		{"embargo", formatEmbargo(info.RemainingEmbargo)},
+		{"embargo", formatOptionalDuration(info.RemainingEmbargo)},
 	} {
 		if err := l.Add(nil, row[0], row[1]); err != nil {
 			return err
@@ -119,7 +122,7 @@ func runSnapshotInspect(_ context.Context, c *cmdContext) error {
 	return l.Flush()
 }
 
-func formatEmbargo(d time.Duration) string {
+func formatOptionalDuration(d time.Duration) string {
 	if d == 0 {
 		return "none"
 	}

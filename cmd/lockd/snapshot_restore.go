@@ -14,6 +14,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/grouprestore"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
+	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd"
@@ -45,12 +46,6 @@ warning.
 
 ` + embargoHelp + `
 
-The new cluster has no record of leases that were acquired or renewed after the
-snapshot was saved. It can grant their locks to other clients when the embargo
-ends, although the old holders may rely on their leases for up to 30 days. Stop
-those holders, or set --wait to the TTL of their leases. Otherwise only
-resources that check fencing tokens are protected from them.
-
 --group is for nodes that all run this command before every start, as the pods
 of the Helm chart do. The first node verifies the snapshot and waits until all
 nodes run the command. It then restores the snapshot, and the other nodes empty
@@ -80,19 +75,18 @@ lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 // embargoHelp explains the embargo in the help of the restore and recover commands.
 const embargoHelp = `The new cluster starts with an embargo: a period in which it grants no locks,
 because a client may still rely on a lock of the old cluster. By default, the
-embargo lasts ten minutes, which is the maximum session TTL. If the old cluster
-still had more than ten minutes of an earlier embargo left, the default is the
-remainder of the earlier embargo.
+embargo lasts until you run "lockd cluster end-wait", or for 30 days, which is
+the maximum lease TTL.
 
---wait sets the length of the embargo. Set it to the longest TTL of any session,
-lease or gateway key, plus the gateway's --timeout. --no-wait skips the embargo.
-Use it only if the old cluster has been down for longer than that.`
+--wait sets the length of the embargo instead. Set it to the longest TTL of any
+session, lease or gateway key, plus the gateway's --timeout. --no-wait skips the
+embargo. Use it only if the old cluster has been down for longer than that.`
 
 func embargoFlag() cli.Flag {
 	return &cli.DurationFlag{
 		Name:        "wait",
 		Usage:       "Length of the embargo: the new cluster grants no locks for `DURATION` after it starts",
-		DefaultText: "10m",
+		DefaultText: "until end-wait",
 	}
 }
 
@@ -112,30 +106,42 @@ func (c *cmdContext) parseEmbargo(noWait bool) (duration time.Duration, disabled
 }
 
 // printEmbargo explains how long a new cluster will grant no locks. If the old cluster was itself
-// under an embargo, oldEmbargo is the time that remained of it.
-func (c *cmdContext) printEmbargo(embargo, oldEmbargo time.Duration) {
+// under an embargo, oldEmbargo is the time that remained of it. longestTTL is the longest TTL in
+// the restored data.
+func (c *cmdContext) printEmbargo(embargo, oldEmbargo, longestTTL time.Duration) {
+	length := apitypes.ApproxDuration(embargo)
+	ttl := apitypes.FormatDuration((longestTTL + time.Second - 1).Truncate(time.Second)) // rounded up
 	switch {
+	case embargo >= locktable.MaxLeaseTTL:
+		c.Infof(`the new cluster will grant no locks until you run "lockd cluster end-wait", or for %v`, length)
+		c.Infof("run it once the old cluster has been stopped for longer than the longest TTL of any session, " +
+			"lease or key; --wait sets that time in advance")
 	case embargo == 0:
 		c.Infof("locks will be granted as soon as the new cluster starts; " +
 			"make sure that no client still relies on a lock of the old cluster")
-	case embargo == oldEmbargo:
-		c.Infof("the new cluster will grant no locks for %v after it starts, "+
-			"because the embargo from an earlier restore or recovery has not ended",
-			apitypes.ApproxDuration(embargo))
-	case embargo < lockd.DefaultWaitFor:
-		c.Infof("the new cluster will grant no locks for %v after it starts; "+
-			"a session of the old cluster with a longer TTL may still rely on its locks after that",
-			apitypes.ApproxDuration(embargo))
 	default:
-		c.Infof("the new cluster will grant no locks for %v after it starts, "+
-			"so that every session of the old cluster expires first", apitypes.ApproxDuration(embargo))
+		c.Infof("the new cluster will grant no locks for %v after it starts; a session, lease or key of the old "+
+			"cluster with a longer TTL can overlap with a new holder", length)
+		c.Infof("to start granting locks earlier, run on the new cluster: lockd cluster end-wait")
+	}
+	switch {
+	case embargo < longestTTL:
+		c.Infof("warning: the embargo is shorter than the longest TTL in the data, which is %s", ttl)
+	case embargo >= locktable.MaxLeaseTTL && longestTTL > 0:
+		c.Infof("the longest TTL in the data suggests --wait %s, but later leases may be longer", ttl)
 	}
 	if embargo < oldEmbargo {
 		c.Infof("warning: this shortens the embargo from an earlier restore or recovery, which had %v left",
 			apitypes.ApproxDuration(oldEmbargo))
 	}
-	if embargo > 0 {
-		c.Infof("to start granting locks earlier, run on the new cluster: lockd cluster end-wait")
+}
+
+// warnIfClockUnsynchronized reports a clock that may be too low a source of tokens. That is not an
+// error, because the kernel of a virtual machine often reports a correct clock as unsynchronized.
+func (c *cmdContext) warnIfClockUnsynchronized(tokenFloor uint64) {
+	if sync := host.ClockSync(); sync.Known && !sync.Synced && tokenFloor == 0 {
+		c.Infof("warning: this host's clock is not synchronized, and new fencing tokens come from it; check that "+
+			"it is %s, or start two more nodes before the embargo ends", time.Now().UTC().Format(time.RFC3339))
 	}
 }
 
@@ -230,11 +236,12 @@ func checkSourceAccess(source *os.File) error {
 }
 
 func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Restored) error {
-	embargo, oldEmbargo := result.WaitFor, result.RemainingEmbargo
 	oldDataDir, tokenSeed := result.ArchiveDir, result.Seed
 	c.warnIfLogUnreadable(result.SnapshotInfo)
 	c.Warn(result.Warnings...)
+	c.warnIfClockUnsynchronized(opts.TokenFloor)
 	if c.JSON {
+		c.printEmbargo(result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
 		return c.PrintJSON(struct {
 			snapshotView
 			DataDir       string `json:"data_dir"`
@@ -244,14 +251,13 @@ func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Res
 			EmbargoMillis int64  `json:"wait_ms"`
 		}{
 			newSnapshotView(opts.Snapshot, result.SnapshotInfo), opts.DataDir, oldDataDir, tokenSeed, result.Wait,
-			apitypes.Milliseconds(embargo),
+			apitypes.Milliseconds(result.WaitFor),
 		})
 	}
 	c.Infof("restored %s into %s as node %s of a new cluster %q with %s; new fencing tokens start above %d",
 		opts.Snapshot, opts.DataDir, opts.Name, opts.ClusterName, output.Plural(result.Locks, "lock", "locks"),
 		tokenSeed)
-	c.printEmbargo(embargo, oldEmbargo)
-	c.warnAboutLostLeases(embargo, "after the snapshot")
+	c.printEmbargo(result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
 	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
 	if !c.Flags.IsSet("group") {
 		c.printNextSteps(opts.Name, oldDataDir)
@@ -259,14 +265,6 @@ func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Res
 		c.Infof("the old files are kept in %s", oldDataDir)
 	}
 	return nil
-}
-
-// warnAboutLostLeases reports that a client can rely on a lost lease beyond the embargo.
-func (c *cmdContext) warnAboutLostLeases(embargo time.Duration, when string) {
-	if embargo < locktable.MaxLeaseTTL {
-		c.Infof("leases acquired or renewed %s are lost, as are such gateway keys: their locks can be granted "+
-			"again once the embargo ends, so only resources that check fencing tokens are safe", when)
-	}
 }
 
 // warnAboutKeysWithoutExpiry reports keys that a restore or recovery may have brought back after

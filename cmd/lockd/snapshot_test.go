@@ -144,7 +144,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		t.Fatalf("command failed: %s", stderr)
 	}
 	clitest.CheckJSONKeys(t, stdout, "bytes", "cluster_time_ms", "file", "incarnation", "index",
-		"locks", "newest_token", "records", "saved_at", "sessions", "term", "voters")
+		"locks", "longest_ttl_ms", "newest_token", "records", "saved_at", "sessions", "term", "voters")
 	stdout, stderr, code = clitest.Run(t, "", "snapshot", "inspect", file)
 	if code != 0 || !strings.Contains(stdout, "locks         1\n") {
 		t.Errorf("inspect: got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
@@ -153,13 +153,14 @@ func TestSnapshotRoundTrip(t *testing.T) {
 
 	dataDir := filepath.Join(dir, "restored")
 	for _, test := range []struct{ waitFlag, wantText string }{
-		{"--wait=10m", "every session of the old cluster expires first"},
-		{"--wait=1m", "a session of the old cluster with a longer TTL may"},
+		{"--output=json", `no locks until you run "lockd cluster end-wait"`},
+		{"--replace", "suggests --wait 5h, but later leases may be longer"},
+		{"--wait=6h", "no locks for 6h after it starts"},
+		{"--wait=1m", "shorter than the longest TTL in the data, which is 5h"},
 	} {
 		_, stderr, code = clitest.Run(t, "", "snapshot", "restore", file,
 			"--data-dir", dataDir+test.waitFlag, test.waitFlag)
-		if code != 0 || !strings.Contains(stderr, test.wantText) ||
-			!strings.Contains(stderr, "leases acquired or renewed after the snapshot are lost") {
+		if code != 0 || !strings.Contains(stderr, test.wantText) {
 			t.Errorf("restore %s: unexpected exit code or stderr: %s", test.waitFlag, stderr)
 		}
 	}

@@ -28,6 +28,9 @@ type SnapshotInfo struct {
 	// Undated reports that the source does not record when it was taken. Saved is then its
 	// modification time, which copying can change, or zero for a pipe.
 	Undated bool
+	// LongestTTL is the longest TTL of any session, lease or key in the snapshot, or zero if there
+	// is none. Holds that were granted after the snapshot may have longer ones.
+	LongestTTL time.Duration
 }
 
 // Restored is the result of lockd.Restore.
@@ -77,8 +80,10 @@ type Recovery struct {
 	// RemainingEmbargo is the time left of an embargo from an earlier restore or recovery.
 	RemainingEmbargo time.Duration
 	Warnings         []string // problems such as unreadable old directories, or tokens ahead of the clock
-	// KeysWithoutExpiry is like the field of [SnapshotInfo]. It is set together with Locks.
+	// KeysWithoutExpiry and LongestTTL are like the fields of [SnapshotInfo]. They are set together
+	// with Locks.
 	KeysWithoutExpiry int
+	LongestTTL        time.Duration
 }
 
 // Rank returns a value that orders the surviving nodes of one cluster, both as text and as a

@@ -18,7 +18,7 @@ func readSystemInfo(h *nodetypes.Host) {
 	if entries, err := os.ReadDir("/proc/self/fd"); err == nil {
 		h.FilesOpen = uint64(len(entries))
 	}
-	h.Sync = clockSync()
+	h.Sync = ClockSync()
 	cgroups, err := os.ReadFile("/proc/self/cgroup")
 	if err == nil {
 		h.Quota, h.Throttled = cpuQuota("/sys/fs/cgroup", string(cgroups))
@@ -48,8 +48,8 @@ func processLimit() uint64 {
 	return limit
 }
 
-// clockSync returns the kernel's clock state. Adjtimex changes nothing when no mode is set.
-func clockSync() nodetypes.ClockSync {
+// ClockSync returns the kernel's clock state. Adjtimex changes nothing when no mode is set.
+func ClockSync() nodetypes.ClockSync {
 	const unsynced = 0x40 // STA_UNSYNC
 	var t syscall.Timex
 	if _, err := syscall.Adjtimex(&t); err != nil {

@@ -14,6 +14,9 @@ func readSystemInfo(*nodetypes.Host) {}
 // MaxOpenFiles returns 0, because the limit on open files is unknown on this system.
 func MaxOpenFiles() uint64 { return 0 }
 
+// ClockSync returns the zero value, because the clock state is unknown on this system.
+func ClockSync() nodetypes.ClockSync { return nodetypes.ClockSync{} }
+
 func processLimit() uint64 { return math.MaxInt64 }
 
 func unsuitableFileSystem(string) string { return "" }

@@ -12,18 +12,17 @@ import (
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
-	"github.com/lockd/lockd/session"
 )
 
 // requestedEmbargo returns the embargo that the options request. The embargo is the period after
-// startup during which no locks are granted, so that the sessions of the old cluster can expire.
-// The default is the maximum session TTL, because sessions that were opened after the snapshot may
-// have any TTL.
+// startup during which no locks are granted, so that the holds of the old cluster can expire.
+// The default is the maximum lease TTL, because leases that were acquired after the snapshot may
+// have any TTL. Only the operator can determine that a shorter period is safe.
 func requestedEmbargo(noWait bool, waitFor time.Duration) time.Duration {
 	if noWait {
 		return 0
 	}
-	return cmp.Or(waitFor, session.MaxTTL)
+	return cmp.Or(waitFor, locktable.MaxLeaseTTL)
 }
 
 // ValidateWait returns an error if waitFor is negative.

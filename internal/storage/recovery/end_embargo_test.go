@@ -39,7 +39,6 @@ func startWithEmbargo(t *testing.T, n int, configure func(i int, c *lockd.Config
 			Name:           c.Name,
 			DataDir:        c.DataDir,
 			InitialCluster: c.InitialCluster,
-			WaitFor:        720 * time.Hour,
 		}
 		if _, err := lockd.Restore(t.Context(), o); err != nil {
 			t.Fatal(err)
@@ -64,11 +63,11 @@ func awaitStatus(t *testing.T, server *lockd.Server, ok func(lockd.NodeStatus) b
 	}
 }
 
-// noWaitLog is a log writer that forwards lines that mention --no-wait to the channel.
-type noWaitLog chan string
+// waitLog is a log writer that forwards lines that mention end-wait to the channel.
+type waitLog chan string
 
-func (l noWaitLog) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "--no-wait") {
+func (l waitLog) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "end-wait") {
 		select {
 		case l <- string(line):
 		default:
@@ -82,7 +81,7 @@ func (l noWaitLog) Write(line []byte) (int, error) {
 func TestEndWaitViaFollower(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	auditRecords, logLines := make(chan lockd.AuditRecord, 2), make(noWaitLog, 1)
+	auditRecords, logLines := make(chan lockd.AuditRecord, 2), make(waitLog, 1)
 	c := startWithEmbargo(t, 2, func(i int, c *lockd.Config) {
 		if i == 1 {
 			c.NoWait, c.Logger = true, slog.New(slog.NewTextHandler(logLines, nil))
@@ -120,6 +119,31 @@ func TestEndWaitViaFollower(t *testing.T) {
 	}
 	if msg, err := c.Server(follower).EndWait(t.Context()); err != nil || !strings.Contains(msg, "no wait") {
 		t.Errorf("second EndWait = %q, %v; want a notice that there is no wait", msg, err)
+	}
+}
+
+// TestEndWaitWithTokensAhead checks that the log names the command that ends the default embargo,
+// and that the command keeps tokens that are ahead of the clock.
+func TestEndWaitWithTokensAhead(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	const floor = 1 << 52
+	logLines := make(waitLog, 1)
+	c := startWithEmbargo(t, 1, func(_ int, c *lockd.Config) {
+		c.TokenFloor, c.Logger = floor, slog.New(slog.NewTextHandler(logLines, nil))
+	})
+	if line := <-logLines; !strings.Contains(line, "grants no locks until") {
+		t.Errorf("the node logged %s, want a warning about the embargo", line)
+	}
+	if _, err := c.Server(0).EndWait(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	lock, err := dialClient(t, c.Endpoints()...).TryLock(t.Context(), "lock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if lock.Token() <= floor {
+		t.Errorf("got token %d, want more than %d", lock.Token(), uint64(floor))
 	}
 }
 

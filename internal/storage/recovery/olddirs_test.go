@@ -149,11 +149,11 @@ func TestRestoreReplacesOnlyTheSameNode(t *testing.T) {
 func TestSecondRestoreKeepsTheEmbargo(t *testing.T) {
 	tier.System(t)
 	o := newRestoreOptions(t)
-	o.NoWait, o.WaitFor = false, 720*time.Hour
+	o.NoWait, o.WaitFor = false, 2*locktable.MaxLeaseTTL
 	_, err := Restore(t.Context(), o)
 	must(t, err)
 	o.WaitFor, o.Replace = 0, true
-	if result, err := Restore(t.Context(), o); err != nil || result.WaitFor != 720*time.Hour {
+	if result, err := Restore(t.Context(), o); err != nil || result.WaitFor != 2*locktable.MaxLeaseTTL {
 		t.Errorf("got an embargo of %v, %v; want that of the replaced node", result.WaitFor, err)
 	}
 }
@@ -201,13 +201,13 @@ func TestRestoreOnAnyListedMember(t *testing.T) {
 func TestRestoreSnapshotWithPendingEmbargo(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	const month = 720 * time.Hour
+	const pending = 2 * locktable.MaxLeaseTTL // longer than the default
 	o := newRestoreOptions(t)
-	o.WaitFor = month
+	o.WaitFor = pending
 	_, err := Restore(t.Context(), o)
 	must(t, err)
-	if info, err := Inspect(o.DataDir); err != nil || info.RemainingEmbargo != month {
-		t.Errorf("Inspect before the first start = %+v, %v; want an embargo of one month", info, err)
+	if info, err := Inspect(o.DataDir); err != nil || info.RemainingEmbargo != pending {
+		t.Errorf("Inspect before the first start = %+v, %v; want an embargo of %v", info, err, pending)
 	}
 	node := barenode.OnDisk(t, o.DataDir).MustStart(t)
 	o.Snapshot = saveSnapshot(t, node)
@@ -215,11 +215,11 @@ func TestRestoreSnapshotWithPendingEmbargo(t *testing.T) {
 	for _, test := range []struct {
 		noWait        bool
 		waitFor, want time.Duration
-	}{{false, 0, month}, {true, 0, 0}, {false, time.Minute, time.Minute}} {
+	}{{false, 0, pending}, {true, 0, 0}, {false, time.Minute, time.Minute}} {
 		o.DataDir, o.NoWait, o.WaitFor = filepath.Join(t.TempDir(), "data"), test.noWait, test.waitFor
 		result, err := Restore(t.Context(), o)
 		if err != nil || result.WaitFor != test.want || result.Wait != (test.want > 0) ||
-			result.RemainingEmbargo != month {
+			result.RemainingEmbargo != pending {
 			t.Fatalf("%+v: unexpected Restore result: %+v, %v", test, result, err)
 		}
 		node := barenode.OnDisk(t, o.DataDir).MustStart(t)

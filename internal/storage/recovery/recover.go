@@ -199,6 +199,7 @@ func (r *recovery) setResult(info nodetypes.SnapshotInfo, embargo time.Duration)
 	r.result.Locks = info.Locks
 	r.result.Sessions = info.Sessions
 	r.result.KeysWithoutExpiry = info.KeysWithoutExpiry
+	r.result.LongestTTL = info.LongestTTL
 	r.result.Token, r.result.RemainingEmbargo = info.Token, info.RemainingEmbargo
 	r.result.Wait, r.result.WaitFor = embargo > 0, embargo
 }

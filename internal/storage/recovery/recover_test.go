@@ -166,7 +166,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 	}
 	c = lost.checkRecovered(t, embargoDir)
 	_, err = dialClient(t, c.Endpoints()...).TryLock(t.Context(), "lock")
-	if err == nil || !strings.Contains(err.Error(), "grants no locks until") {
+	if err == nil || !strings.Contains(err.Error(), "until an operator runs lockd cluster end-wait") {
 		t.Errorf("TryLock during the embargo: got error %v, want an embargo error", err)
 	}
 }

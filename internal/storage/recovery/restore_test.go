@@ -62,7 +62,7 @@ func restoreToMemory(t *testing.T, store *nodestore.Memory, c barenode.Config, p
 	id.Restored = &nodestore.RestoreInfo{
 		Index:     raft.Index(info.Index),
 		TokenSeed: 1 << 40,
-		Wait:      requestedEmbargo(noWait, 0),
+		Wait:      requestedEmbargo(noWait, session.MaxTTL),
 	}
 	if err := store.Save(id); err != nil {
 		t.Fatal(err)
@@ -257,7 +257,7 @@ func TestRestoreEndToEnd(t *testing.T) {
 	var read, total int64
 	o.Progress = func(r, size int64) { read, total = r, size }
 	result, err := Restore(t.Context(), o)
-	if err != nil || result.Seed <= info.Token || result.WaitFor != session.MaxTTL || !result.Wait ||
+	if err != nil || result.Seed <= info.Token || result.LongestTTL != leaseTTL || !result.Wait ||
 		result.Index != info.Index || read != total || total != info.Bytes {
 		t.Fatalf("unexpected Restore result: %+v, read %d of %d bytes, error %v", result, read, total, err)
 	}
@@ -265,6 +265,14 @@ func TestRestoreEndToEnd(t *testing.T) {
 	if reply := tryAcquire(t, []*barenode.Node{n}, 1, 0, "new"); reply.Code != locktable.Embargo {
 		t.Errorf("acquire at startup = %+v, want Embargo", reply)
 	}
+	n.State.View(func(table *locktable.Table) {
+		if left := table.EmbargoLeft(); left < locktable.MaxLeaseTTL || left != result.WaitFor {
+			t.Errorf("the embargo is %v, reported as %v; want it to outlast every lease", left, result.WaitFor)
+		}
+	})
+	status, _, err := n.Raft.Status(t.Context())
+	must(t, err)
+	barenode.Propose(t, []*barenode.Node{n}, &locktable.EndEmbargo{Term: uint64(status.Term)})
 	reply := tryAcquire(t, []*barenode.Node{n}, 2, time.Hour/2, "new")
 	if reply.Code != locktable.Granted || reply.Token <= result.Seed {
 		t.Errorf("acquire after the embargo = %+v, want a grant with a token above %d", reply, result.Seed)

@@ -30,18 +30,18 @@ func setFromTable(i *nodetypes.SnapshotInfo, t *locktable.Table) {
 	i.RemainingEmbargo = t.EmbargoLeft()
 	i.Locks, i.Sessions, _ = t.Len()
 	i.Incarnation, _ = t.Incarnation()
-	i.KeysWithoutExpiry = countKeysWithoutExpiry(t)
-}
-
-func countKeysWithoutExpiry(t *locktable.Table) (n int) {
+	for params := range t.LiveSessions() {
+		i.LongestTTL = max(i.LongestTTL, params.TTL)
+	}
 	for lock := range t.Scan("", "") {
 		for hold := range lock.ActiveHolds {
 			if hold.Until == locktable.Forever {
-				n++
+				i.KeysWithoutExpiry++
+			} else {
+				i.LongestTTL = max(i.LongestTTL, hold.TTL)
 			}
 		}
 	}
-	return n
 }
 
 // Inspect implements lockd.Inspect.

@@ -234,10 +234,10 @@ var (
 	Embargo = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s was not granted: the cluster was restored and grants no locks yet",
-		Cause: "The cluster is in the [embargo](backup.md#grant-embargo) that follows a restore: it waits for the " +
-			"locks of the old cluster to expire.",
-		Remedy: "lockd status shows the remaining time; if all old holders have stopped, " +
-			"run lockd cluster end-wait to start granting locks now",
+		Cause: "The cluster is in the [embargo](backup.md#grant-embargo) that follows a restore or recovery. " +
+			"Unless `--wait` has set its length, it lasts until an operator ends it.",
+		Remedy: "once all holders of the old cluster have stopped, an operator must run lockd cluster end-wait, " +
+			"unless lockd status shows that the embargo ends soon",
 	}
 	NoResult = &Problem{
 		Code:   exit.Unavailable,

@@ -163,13 +163,14 @@ func JoinAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 }
 
 // EmbargoAdvice is the advice for a cluster that grants no locks after a restore or recovery.
-const EmbargoAdvice = "wait until the locks of the old cluster have expired; " +
-	"if all old holders have stopped, run: lockd cluster end-wait"
+const EmbargoAdvice = "once the old cluster has been stopped for longer than the longest TTL of any session, " +
+	"lease or key, run: lockd cluster end-wait"
 
 // FormatEmbargo describes an embargo that lasts for another ms milliseconds.
 func FormatEmbargo(ms int64) string {
 	remaining := time.Duration(ms) * time.Millisecond
-	return "the cluster was restored and grants no locks for another " + apitypes.ApproxDuration(remaining)
+	return "the cluster was restored and grants no locks until an operator ends the wait, or for another " +
+		apitypes.ApproxDuration(remaining)
 }
 
 // CheckEmbargo reports the embargo that follows a restore or recovery.
