@@ -309,7 +309,7 @@ func TestRestoreWithImplausibleClock(t *testing.T) {
 		t.Fatalf("Restore with a token floor = %+v, %v; want the floor as seed", result, err)
 	}
 	n := barenode.OnDisk(t, o.DataDir).MustStart(t)
-	reply := tryAcquire(t, []*barenode.Node{n}, 1, time.Hour, "new")
+	reply := tryAcquire(t, []*barenode.Node{n}, 1, result.WaitFor, "new")
 	if reply.Code != locktable.Granted || reply.Token <= 1<<52 {
 		t.Errorf("acquire = %+v, want a grant with a token above the floor", reply)
 	}

@@ -71,7 +71,7 @@ func nodeScenario(s *shell) {
 
 	s.run("lockd snapshot save saved.snap -o json", "bytes")
 	s.run("lockd snapshot inspect saved.snap -o json", "bytes")
-	s.run("lockd snapshot restore saved.snap --name n1 --data-dir restored -o json", "bytes")
+	s.run("lockd snapshot restore saved.snap --name n1 --data-dir restored --wait 10m -o json", "bytes")
 	s.recordExitCodes(
 		"lockd snapshot restore saved.snap --name n1 --data-dir restored", "lockd snapshot inspect new.key",
 		"lockd cluster recover --data-dir n1 --yes",
@@ -113,7 +113,7 @@ func membershipScenario(s *shell) {
 	second.Kill()
 	s.run("lockd cluster remove n2 -o json")
 	s.recordExitCodes("lockd cluster recover --data-dir n2")
-	s.run("lockd cluster recover --data-dir n2 --yes -o json", "term", "bytes")
+	s.run("lockd cluster recover --data-dir n2 --yes --wait 10m -o json", "term", "bytes")
 }
 
 // embargoScenario restores a snapshot and ends the embargo of the new cluster.
