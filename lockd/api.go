@@ -2,7 +2,6 @@ package lockd
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"os"
@@ -57,18 +56,10 @@ func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpap
 	return leases, err
 }
 
-// apiCertNames returns the names in the client certificate of an API request. If the client port
-// requires certificates, it returns an error unless the request has a certificate or a credential,
-// or comes from loopback.
-func (n *node) apiCertNames(r *http.Request) (names []string, err error) {
-	if n.isAuthenticated(r) || n.config.TLSMode.isTransitional() || !requiresCertificates(n.config.ClientTLS) {
-		return certificateNames(r), nil
-	}
-	if n.access == nil {
-		return nil, errors.New("client certificate required, but the HTTP port has no TLS without access rules: " +
-			"send the request from the node's own host")
-	}
-	return nil, errors.New("client certificate or credential required")
+// apiCertNames returns the names in the client certificate of an API request, or an error if the
+// request needs authentication.
+func (n *node) apiCertNames(r *http.Request) ([]string, error) {
+	return certificateNames(r), n.checkAuthenticated(r)
 }
 
 // withAPI routes API requests to the API and all others to h. The API authorizes each request

@@ -218,18 +218,18 @@ type Config struct {
 	ClientTLS *tls.Config
 
 	// RaftTLS is the TLS configuration for both ends of Raft connections. If it is nil, they use
-	// plaintext. Any peer that completes the handshake can act as a member, and CheckNode does not
-	// apply. The configuration must therefore require a certificate, and reject those of clients,
-	// for example in VerifyConnection.
+	// plaintext. It must require a certificate. Any peer that completes the handshake and passes
+	// CheckNode can act as a member.
 	RaftTLS *tls.Config
 
 	// PeerTLS is the client TLS configuration for connections to the client ports of other nodes.
 	// It is required if ClientTLS is set in a multi-node cluster.
 	PeerTLS *tls.Config
 
-	// CheckNode verifies the certificate of a peer that claims to be a node on the client port, and
-	// returns an error to reject it. If CheckNode is nil, the claim is not verified. On the HTTP
-	// port, a certificate that it accepts has the admin permission, unless the rules list it.
+	// CheckNode verifies the certificate of a peer that connects to the Raft port, or that claims to
+	// be a node on the client port. It returns an error to reject the peer. If CheckNode is nil, a
+	// node is not distinguished from a client. On the HTTP port, a certificate that it accepts has
+	// the admin permission, unless the rules list it.
 	CheckNode func(tls.ConnectionState) error
 
 	// TLSMode relaxes the TLS settings above while TLS is enabled or disabled on a running cluster.
@@ -432,7 +432,7 @@ func (c *Config) Validate() error {
 		errs = append(errs, errors.New("AccessFile requires node certificates: "+
 			"without them, any client can claim to be a node and bypass the access rules"))
 	}
-	errs = append(errs, cfg.checkTLSMode())
+	errs = append(errs, cfg.checkTLSMode(), cfg.validateExposure())
 	if cfg.ClientTLS != nil && cfg.PeerTLS == nil && cfg.isMultiNode() {
 		errs = append(errs,
 			errors.New("PeerTLS is required with ClientTLS, because nodes connect to each other's client port"))

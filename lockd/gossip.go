@@ -122,8 +122,6 @@ func (c *Config) keyring() (*membership.Keyring, error) {
 	}
 	keyring, err := membership.OpenKeyring(filepath.Join(c.DataDir, keyringName), initialKey)
 	if errors.Is(err, fs.ErrNotExist) {
-		c.Logger.Warn("gossip is not encrypted, so any host that can reach the port can impersonate a node; " +
-			"see \"lockd keyring\"")
 		return nil, nil //nolint:nilnil // no key, no ring
 	}
 	return keyring, err

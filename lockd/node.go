@@ -270,7 +270,7 @@ func (n *node) join(ctx context.Context) error {
 			Boot:            n.bootID,
 			Seed:            n.bootID,
 			Dial:            n.config.Dial,
-			TLS:             n.config.RaftTLS,
+			TLS:             n.config.raftTLS(),
 			Answer:          n.handlePeerRequest,
 			Logger:          n.log,
 			AcceptPlaintext: n.config.acceptsPlaintextNodes(),

@@ -54,7 +54,7 @@ func (n *node) run(ctx, nodeCtx context.Context) (err error) {
 	if n.httpListener != nil {
 		tasks.start(serveCtx, "HTTP server", func(ctx context.Context) error {
 			limit := admin.ConnectionLimit(host.MaxOpenFiles())
-			return admin.Serve(ctx, n.httpListener, limit, n.httpTLS(), n.handler(), n.log)
+			return admin.Serve(ctx, n.httpListener, limit, n.handler(), n.log)
 		})
 		tasks.start(serveCtx, "HTTP API", n.api.Run)
 	}

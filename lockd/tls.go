@@ -1,17 +1,13 @@
 package lockd
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
-	"strings"
 
-	"github.com/lockd/lockd/internal/frontend/admin"
-	"github.com/lockd/lockd/internal/frontend/httpapi"
-	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 	"github.com/lockd/lockd/lockd/nodetypes"
 )
@@ -80,10 +76,19 @@ func (c *Config) checkAdmitsNodes() error {
 	return nil
 }
 
-// applyTLSMode prepares the client and HTTP ports for the TLS mode. In a transitional mode, the
-// listeners perform the TLS handshake instead of the servers.
+// applyTLSMode prepares the client and HTTP ports for the TLS mode. A listener that also accepts
+// plaintext or optional certificates performs the TLS handshake instead of the server.
 func (n *node) applyTLSMode() {
 	mode := n.config.TLSMode
+	wrap := func(l net.Listener, acceptPlaintext bool) net.Listener {
+		return &tlsmux.Listener{
+			Listener: l, TLS: optionalCertificates(n.config.ClientTLS, mode), Clients: &n.insecureClients,
+			AcceptPlaintext: acceptPlaintext, TrackCertificates: requiresCertificates(n.config.ClientTLS),
+		}
+	}
+	if n.httpListener != nil && n.httpUsesTLS() {
+		n.httpListener = wrap(n.httpListener, true) // for probes; see requireProtection
+	}
 	if !mode.isTransitional() {
 		n.clientTLS = n.config.ClientTLS
 		return
@@ -91,38 +96,39 @@ func (n *node) applyTLSMode() {
 	n.log.Warn("TLS is not fully enforced; finish the transition with --tls-mode require",
 		slog.String("tls_mode", string(mode)), slog.Bool("plaintext_clients", mode.acceptsPlaintext()),
 		slog.Bool("plaintext_nodes", n.config.acceptsPlaintextNodes()))
-	if n.config.ClientTLS == nil {
-		return
-	}
-	wrap := func(l net.Listener) net.Listener {
-		return &tlsmux.Listener{
-			Listener: l, TLS: optionalCertificates(n.config.ClientTLS, mode), Clients: &n.insecureClients,
-			AcceptPlaintext: mode.acceptsPlaintext(), TrackCertificates: requiresCertificates(n.config.ClientTLS),
-		}
-	}
-	n.clientListener = wrap(n.clientListener)
-	if n.httpListener != nil && n.httpUsesTLS() && mode.acceptsPlaintext() {
-		n.httpListener = wrap(n.httpListener)
+	if n.config.ClientTLS != nil {
+		n.clientListener = wrap(n.clientListener, mode.acceptsPlaintext())
 	}
 }
 
-// trackInsecureHTTP records the HTTP requests that TLSRequire would reject. It ignores the health
-// endpoints, because the CLI requests them in plaintext to detect whether the port uses TLS.
-func (n *node) trackInsecureHTTP(h http.Handler) http.Handler {
-	if !n.config.TLSMode.isTransitional() {
-		return h
+// raftTLS returns RaftTLS, extended so that the Raft port accepts only the peers that CheckNode
+// accepts. Otherwise a client with a certificate from the same CA could act as a node.
+func (c *Config) raftTLS() *tls.Config {
+	if c.RaftTLS == nil || c.CheckNode == nil {
+		return c.RaftTLS
 	}
-	usesTLS, needsCertificates := n.httpUsesTLS(), requiresCertificates(n.config.ClientTLS)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.URL.Path == "/health" || r.URL.Path == "/ready":
-		case usesTLS && r.TLS == nil:
-			n.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksTLS)
-		case needsCertificates && strings.HasPrefix(r.URL.Path, httpapi.Prefix) && !n.isAuthenticated(r):
-			n.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksCertificate)
+	checked := c.RaftTLS.Clone()
+	checked.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		current := c.RaftTLS
+		if getConfig := current.GetConfigForClient; getConfig != nil {
+			selected, err := getConfig(hello)
+			if err != nil {
+				return nil, err
+			}
+			current = cmp.Or(selected, current)
 		}
-		h.ServeHTTP(w, r)
-	})
+		server := current.Clone()
+		server.VerifyConnection = func(state tls.ConnectionState) error {
+			if current.VerifyConnection != nil {
+				if err := current.VerifyConnection(state); err != nil {
+					return err
+				}
+			}
+			return c.CheckNode(state)
+		}
+		return server, nil
+	}
+	return checked
 }
 
 // requiresCertificates reports whether a server configuration requires client certificates.
@@ -131,12 +137,30 @@ func requiresCertificates(c *tls.Config) bool {
 	return c != nil && (c.ClientAuth == tls.RequireAnyClientCert || c.ClientAuth == tls.RequireAndVerifyClientCert)
 }
 
-// isAuthenticated reports whether an API request is local or has a verified certificate or a
-// credential.
-func (n *node) isAuthenticated(r *http.Request) bool {
-	_, hasCredential := httpinput.Credential(r.Header)
-	hasCredential = hasCredential && n.access != nil
-	return len(certificateNames(r)) > 0 || hasCredential || admin.IsLocal(r)
+// optionalCertificates returns a copy of c that also accepts clients without a certificate, such as
+// health probes and clients with a credential.
+//
+// RequireAnyClientCert is relaxed only in a transitional TLS mode. With that setting, the program
+// that embeds lockd may verify certificates in its own callback, which may expect every client to
+// have one.
+func optionalCertificates(c *tls.Config, mode TLSMode) *tls.Config {
+	relaxed := c.Clone()
+	if relaxed.ClientAuth == tls.RequireAndVerifyClientCert {
+		relaxed.ClientAuth = tls.VerifyClientCertIfGiven
+	}
+	if relaxed.ClientAuth == tls.RequireAnyClientCert && mode.isTransitional() {
+		relaxed.ClientAuth = tls.RequestClientCert
+	}
+	if getConfig := relaxed.GetConfigForClient; getConfig != nil {
+		relaxed.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+			c, err := getConfig(h)
+			if c == nil || err != nil {
+				return c, err
+			}
+			return optionalCertificates(c, mode), nil
+		}
+	}
+	return relaxed
 }
 
 // tlsStatus returns nil unless the node is in a transitional mode.

@@ -130,12 +130,18 @@ func (sim *simCluster) dialFrom(host string, config *tls.Config) func(context.Co
 // httpGet requests a path from a node's HTTP port. The status is 0 if the request fails.
 func (sim *simCluster) httpGet(n *testcluster.Node, path string, config *tls.Config) (status int, body string) {
 	sim.t.Helper()
+	return sim.httpDo(n, http.MethodGet, path, config)
+}
+
+// httpDo is like httpGet, with any method.
+func (sim *simCluster) httpDo(n *testcluster.Node, method, path string, config *tls.Config) (status int, body string) {
+	sim.t.Helper()
 	dial := sim.dialFrom("browser", config)
 	browser := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
 	}}
-	request, err := http.NewRequestWithContext(sim.t.Context(), http.MethodGet, "http://"+n.Config.ListenHTTP+path, nil)
+	request, err := http.NewRequestWithContext(sim.t.Context(), method, "http://"+n.Config.ListenHTTP+path, nil)
 	if err != nil {
 		sim.t.Fatal(err)
 	}
@@ -226,13 +232,14 @@ func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
 
 func TestTLSModesAdmitAndReportClients(t *testing.T) {
 	tier.System(t)
+	all := []string{"app client certificate", "app client tls", "browser http certificate", "browser http tls"}
 	for _, test := range []struct {
 		mode                               lockd.TLSMode
 		acceptsPlaintext, acceptsAnonymous bool
 		wantInsecure                       []string
 	}{
-		{lockd.TLSAllow, true, true, []string{"app client certificate", "app client tls", "browser http certificate"}},
-		{lockd.TLSPrefer, true, true, []string{"app client certificate", "app client tls", "browser http certificate"}},
+		{lockd.TLSAllow, true, true, all},
+		{lockd.TLSPrefer, true, true, all},
 		{lockd.TLSOptionalClientCert, false, true, []string{"app client certificate", "browser http certificate"}},
 		{lockd.TLSRequire, false, false, nil},
 	} {
@@ -251,6 +258,10 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 						t.Errorf("accepts plaintext, TLS, mutual TLS: %v, want %v", got, want)
 					}
 					status, body := sim.httpGet(n, "/v1/locks", nil)
+					if (status == http.StatusOK) != test.acceptsPlaintext {
+						t.Errorf("API request in plaintext: unexpected response %d %s", status, body)
+					}
+					status, body = sim.httpGet(n, "/v1/locks", p.anonymousTLS)
 					if (status == http.StatusOK) != test.acceptsAnonymous {
 						t.Errorf("API request without a certificate: unexpected response %d %s", status, body)
 					}
@@ -295,7 +306,7 @@ func TestAccessRulesRejectPlaintextNodes(t *testing.T) {
 				t.Errorf("/status: %d %s, want %d", status, body, want)
 			}
 		}
-		want := []string{"app client tls", "browser http tls"}
+		want := []string{"app client tls", "browser http certificate", "browser http tls"}
 		if got := insecureClients(sim.status(n)); !cmp.Equal(got, want) {
 			t.Errorf("insecure clients: %q, want %q", got, want)
 		}

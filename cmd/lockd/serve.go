@@ -33,6 +33,9 @@ const serveHelp = `Settings are taken from flags, LOCKD_* environment variables,
 and defaults, in that order of precedence. For example, --min-free is
 LOCKD_MIN_FREE in the environment and min_free in the file.
 
+A port that listens beyond loopback must be encrypted and authenticated. "lockd
+setup" generates such settings, and --insecure waives the requirement.
+
 SIGHUP reloads the log level, the TLS files and the access rules; other changes
 require a restart. SIGTERM or SIGINT starts a graceful shutdown, and a second
 signal stops the node immediately.
@@ -43,8 +46,7 @@ Prometheus metrics are always available at /metrics on the HTTP port.
 Examples:
 lockd serve --dev
 lockd serve --data-dir /var/lib/lockd
-lockd serve --name n1 --data-dir /var/lib/lockd --join n1,n2,n3 \
---gossip-key-file /etc/lockd/gossip.key
+lockd serve --config /etc/lockd/lockd.yaml
 lockd serve --config /etc/lockd.yaml --check-config`
 
 func (p *program) serveCommand() *cli.Command {

@@ -29,6 +29,7 @@ func main() {
 	host := flag.String("host", "127.0.0.1", "IP address of this node")
 	port := flag.Int("port", 7400, "first of the node's four ports")
 	join := flag.String("join", "", "gossip addresses of all nodes, separated by commas")
+	insecure := flag.Bool("insecure", false, "listen beyond loopback without encryption or authentication")
 	flag.Parse()
 
 	address := func(host string, offset int) string { return net.JoinHostPort(host, strconv.Itoa(*port+offset)) }
@@ -39,6 +40,7 @@ func main() {
 		ListenRaft:   address(*host, 1),
 		ListenGossip: address(*host, 2),
 		ListenHTTP:   address("127.0.0.1", 3),
+		Insecure:     *insecure,
 		Logger:       slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}
 	if *join != "" {

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -94,19 +93,12 @@ func New(opts Options) *http.ServeMux {
 	return mux
 }
 
-// Serve serves h on the listener until ctx is done, and then closes the listener. It uses TLS if
-// tlsConfig is not nil. Requests in flight have one second to complete.
+// Serve serves h on the listener until ctx is done, and then closes the listener. Requests in
+// flight have one second to complete.
 //
 // At maxConnections, a new connection replaces an idle one. Otherwise the connection pools that a
 // flood leaves behind would lock out renewals and probes.
-func Serve(
-	ctx context.Context,
-	listener net.Listener,
-	maxConnections int,
-	tlsConfig *tls.Config,
-	h http.Handler,
-	logger *slog.Logger,
-) error {
+func Serve(ctx context.Context, listener net.Listener, maxConnections int, h http.Handler, logger *slog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	idle := newIdleConns()
@@ -129,10 +121,6 @@ func Serve(
 		}
 	}()
 	listener = newLimitListener(listener, maxConnections, idle.closeOldest)
-	if tlsConfig != nil {
-		// TLS must be the outermost layer, because net/http sets Request.TLS only for a *tls.Conn.
-		listener = tls.NewListener(listener, tlsConfig)
-	}
 	err := server.Serve(listener)
 	cancel()
 	<-drained

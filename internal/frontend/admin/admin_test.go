@@ -156,7 +156,7 @@ func serveHTTP(t *testing.T, h http.Handler) string {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- Serve(ctx, listener, 256, nil, h, slog.New(slog.DiscardHandler)) }()
+	go func() { done <- Serve(ctx, listener, 256, h, slog.New(slog.DiscardHandler)) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {

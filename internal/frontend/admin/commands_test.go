@@ -141,7 +141,7 @@ func TestTimedOutCommandSendsResponse(t *testing.T) {
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		served := make(chan error, 1)
-		go func() { served <- Serve(ctx, listener, 256, nil, handler, slog.New(slog.DiscardHandler)) }()
+		go func() { served <- Serve(ctx, listener, 256, handler, slog.New(slog.DiscardHandler)) }()
 		transport := &http.Transport{
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 				return host.Dial(ctx, address)

@@ -2,10 +2,11 @@ package admin
 
 import (
 	"container/list"
-	"crypto/tls"
 	"net"
 	"net/http"
 	"sync"
+
+	"github.com/lockd/lockd/internal/platform/socket"
 )
 
 // idleConns tracks the connections of a server that are between two requests. It is safe for
@@ -40,10 +41,8 @@ func (c *idleConns) closeOldest() {
 		delete(c.elements, conn)
 	}
 	c.mu.Unlock()
-	if tlsConn, ok := conn.(*tls.Conn); ok {
-		conn = tlsConn.NetConn() // sending the TLS alert could block
-	}
 	if conn != nil {
+		_ = socket.Unwrap(conn).Close() // first, because sending a TLS alert could block
 		_ = conn.Close()
 	}
 }

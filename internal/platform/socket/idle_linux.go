@@ -10,7 +10,7 @@ import (
 // IdleTimes returns the times since the kernel last received and sent data on c, or on the
 // connection that it wraps. Both start at the TCP handshake. They are 0 if they are unknown.
 func IdleTimes(c net.Conn) (sinceReceive, sinceSend time.Duration) {
-	raw := rawConn(unwrap(c))
+	raw := rawConn(Unwrap(c))
 	if raw == nil {
 		return 0, 0
 	}

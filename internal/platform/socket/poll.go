@@ -9,7 +9,7 @@ import "net"
 // Poll does not block or consume data, and may run concurrently with a read. A connection that is
 // not a socket can provide its own Poll method.
 func Poll(c net.Conn) (readable, closed bool) {
-	c = unwrap(c)
+	c = Unwrap(c)
 	if p, ok := c.(interface {
 		Poll() (readable, closed bool)
 	}); ok {
@@ -23,10 +23,10 @@ func Poll(c net.Conn) (readable, closed bool) {
 	return readable, closed || err != nil
 }
 
-// unwrap returns the connection below TLS and other wrappers.
-func unwrap(c net.Conn) net.Conn {
+// Unwrap returns the connection below TLS and other wrappers.
+func Unwrap(c net.Conn) net.Conn {
 	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
-		return unwrap(wrapper.NetConn())
+		return Unwrap(wrapper.NetConn())
 	}
 	return c
 }

@@ -9,13 +9,15 @@ import (
 
 // File holds the rules that were last loaded successfully from a file.
 type File struct {
-	path  string
-	rules atomic.Pointer[Rules]
+	path   string
+	checks []func(*Rules) error
+	rules  atomic.Pointer[Rules]
 }
 
-// Open loads the rules from the file at path.
-func Open(path string) (*File, error) {
-	f := &File{path: path}
+// Open loads the rules from the file at path. Open and Reload reject the rules if one of the checks
+// fails.
+func Open(path string, checks ...func(*Rules) error) (*File, error) {
+	f := &File{path: path, checks: checks}
 	return f, f.Reload()
 }
 
@@ -28,6 +30,11 @@ func (f *File) Reload() error {
 	rules, err := Parse(text)
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.path, err)
+	}
+	for _, check := range f.checks {
+		if err := check(rules); err != nil {
+			return err
+		}
 	}
 	f.rules.Store(rules)
 	return nil

@@ -52,6 +52,9 @@ func (s *socket) Close() error {
 	return s.Conn.Close()
 }
 
+// NetConn returns the network connection, so that a server can poll it for a close.
+func (s *socket) NetConn() net.Conn { return s.Conn }
+
 // SetWriteBuffer sets the size of the send buffer, if the connection has one.
 func (s *socket) SetWriteBuffer(bytes int) error {
 	if c, ok := s.Conn.(interface{ SetWriteBuffer(int) error }); ok {

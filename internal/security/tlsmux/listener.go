@@ -27,8 +27,9 @@ func (l *Listener) Accept() (net.Conn, error) {
 	return &Conn{socket: &socket{Conn: conn, listener: l}}, nil
 }
 
-// OptionalHeader is set in plaintext HTTP responses of a port that also accepts TLS.
-const OptionalHeader = "Lockd-Tls-Optional"
+// optionalHeader is set in plaintext HTTP responses of a port that also accepts TLS. The admin
+// commands of 0.5.0 switch to TLS only if they see it, and must work during a rolling upgrade.
+const optionalHeader = "Lockd-Tls-Optional"
 
 // Handler returns a handler that sets Request.TLS for requests that arrive on a Listener and then
 // calls h. It is needed because package net/http sets that field before the protocol has been
@@ -41,7 +42,7 @@ func Handler(h http.Handler) http.Handler {
 			if local.conn.TLS() != nil {
 				r.TLS = new(local.conn.ConnectionState())
 			} else {
-				w.Header().Set(OptionalHeader, "true")
+				w.Header().Set(optionalHeader, "true")
 			}
 		}
 		h.ServeHTTP(w, r)

@@ -94,6 +94,8 @@ func newFleet(t testing.TB, n int, gossip bool) *fleet {
 	return f
 }
 
+func (f *fleet) path(name string) string { return filepath.Join(f.dir, name) }
+
 // bootstrap starts all machines and waits until the cluster is healthy.
 func (f *fleet) bootstrap() {
 	f.t.Helper()

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -114,8 +113,6 @@ func startSecurityRollout(t *testing.T, gossip bool) *securityRollout {
 	s.load.awaitProgress()
 	return s
 }
-
-func (r *securityRollout) path(name string) string { return filepath.Join(r.dir, name) }
 
 // dial connects with the current r.clientTLS, so that a client can switch between plaintext and TLS
 // without losing its session.

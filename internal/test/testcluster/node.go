@@ -17,14 +17,15 @@ import (
 const nodeTimeout = time.Minute
 
 // HostConfig returns the configuration of a node on a host of an in-memory network. The node uses
-// the default client and Raft ports and has no HTTP port. The caller sets its name and storage.
+// the default client and Raft ports without protection, and has no HTTP port. The caller sets its
+// name and storage.
 func HostConfig(network *fakenet.Network, host string) lockd.Config {
 	h := network.Host(host)
 	return lockd.Config{
 		Listen:       func(_ context.Context, addr string) (net.Listener, error) { return h.Listen(addr) },
 		ListenPacket: func(_ context.Context, addr string) (net.PacketConn, error) { return h.ListenPacket(addr) },
 		Dial:         h.Dial,
-		ListenClient: host + ":7400", ListenRaft: host + ":7401", ListenHTTP: lockd.Off,
+		ListenClient: host + ":7400", ListenRaft: host + ":7401", ListenHTTP: lockd.Off, Insecure: true,
 	}
 }
 

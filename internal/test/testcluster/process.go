@@ -74,6 +74,7 @@ func runNode(text string, options []func(*lockd.Config) error) error {
 		Name:           p.Name,
 		DataDir:        p.Dir,
 		MinFree:        minFree,
+		Insecure:       true, // a placement may be a host of a network lab
 		InitialCluster: p.Members,
 		ListenClient:   p.Client,
 		ListenRaft:     p.Raft,

@@ -21,6 +21,7 @@ type Options struct {
 	HTTP          Flag[string]   // address of an HTTP port
 	Timeout       time.Duration  // for one request
 	HasClientCert bool
+	Insecure      bool // secrets may cross a network in plaintext
 
 	// ClientConfig, Connect and Disconnect create and close connections to client ports.
 	ClientConfig func() (client.Config, error)
@@ -45,8 +46,8 @@ type Client struct {
 	// or the default applies.
 	LocalHTTP string
 
-	// SendsGossipKey is true if the request contains a gossip key. Such a request is not sent in
-	// plaintext to a remote node that was discovered via the endpoints.
+	// SendsGossipKey is true if the request contains a gossip key, which is protected like a
+	// credential.
 	SendsGossipKey bool
 
 	Target    *Target   // nil until a node is selected

@@ -89,33 +89,15 @@ func (c *Client) candidates(ctx context.Context, sources ProbeList, p Purpose) (
 	for _, probe := range sources {
 		for _, address := range c.httpAddresses(probe) {
 			omitCredential := netaddr.IsLoopback(netaddr.Host(address)) && !netaddr.IsLocal(ctx, probe.Endpoint)
-			tlsOnly := c.requiresTLS(probe, address, p)
 			if t := findTarget(targets, address); t != nil {
-				t.omitCredential, t.tlsOnly = t.omitCredential && omitCredential, t.tlsOnly || tlsOnly
+				t.omitCredential, t.tlsOnly = t.omitCredential && omitCredential, t.tlsOnly || probe.httpTLS
 			} else {
-				targets = append(targets, &Target{
-					Address: address, omitCredential: omitCredential, tlsOnly: tlsOnly,
-					isRemote: !netaddr.IsLocal(ctx, address),
-				})
+				targets = append(targets,
+					&Target{Address: address, omitCredential: omitCredential, tlsOnly: probe.httpTLS})
 			}
 		}
 	}
 	return targets
-}
-
-// requiresTLS reports whether to use TLS for an HTTP address without first detecting the protocol.
-// If the probe of the client port succeeded, the node has reported whether its HTTP port uses TLS.
-//
-// If the probe failed, protocol detection is not a safe fallback. It is not authenticated, so an
-// attacker on the network path could block the client port, force plaintext, and then obtain a
-// gossip key or forge a backup. Changes and backups on a remote node therefore require TLS if the
-// user has configured it.
-func (c *Client) requiresTLS(source Probe, address string, p Purpose) bool {
-	if source.err == nil {
-		return source.httpTLS
-	}
-	cfg, _ := c.TLSConfig() // Send reports the error
-	return cfg != nil && (p == PurposeChange || p == PurposeBackup) && !netaddr.IsLoopback(netaddr.Host(address))
 }
 
 func findTarget(targets []*Target, address string) *Target {

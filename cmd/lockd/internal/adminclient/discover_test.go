@@ -1,15 +1,16 @@
 package adminclient
 
 import (
+	"context"
 	"crypto/tls"
-	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"testing"
 	"time"
 
-	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
@@ -25,48 +26,52 @@ func newTestClient(tlsConfig *tls.Config) *Client {
 	}
 }
 
-func TestKeyIsNotSentToAnotherMachineInPlaintext(t *testing.T) {
-	tier.System(t)
-	node := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer node.Close()
-	c := newTestClient(nil)
-	c.SendsGossipKey = true
-	probes := ProbeList{{Endpoint: remoteHost + ":7400", Connected: true, Status: client.Status{HTTP: ":7403"}}}
-	targets := c.candidates(t.Context(), probes, PurposeChange)
-	if len(targets) != 2 {
-		t.Fatalf("got %d targets, want the endpoint's host and loopback", len(targets))
-	}
-	remote, loopback := targets[0], targets[1]
-	remote.Address, loopback.Address = node.Listener.Addr().String(), node.Listener.Addr().String()
-
-	want := diagnose.KeyInPlaintext.Wrap(remote.String(), nil)
-	_, err := c.fetchFrom(t.Context(), remote, http.MethodPost, "/keyring", nil)
-	if err == nil || err.Error() != want.Error() {
-		t.Errorf("remote target: got error %v, want %v", err, want)
-	}
-	if _, err := c.fetchFrom(t.Context(), loopback, http.MethodPost, "/keyring", nil); err != nil {
-		t.Errorf("loopback target: %v", err)
+func TestSecretsAreNotSentToAnotherMachineInPlaintext(t *testing.T) {
+	for _, test := range []struct {
+		name, host, credential string
+		gossipKey, insecure    bool
+		allowed                bool
+	}{
+		{name: "no secret", host: remoteHost, allowed: true},
+		{name: "gossip key", host: remoteHost, gossipKey: true},
+		{name: "credential", host: remoteHost, credential: "secret"},
+		{name: "insecure", host: remoteHost, credential: "secret", gossipKey: true, insecure: true, allowed: true},
+		{name: "loopback", host: "127.0.0.1", credential: "secret", gossipKey: true, allowed: true},
+	} {
+		c := newTestClient(nil)
+		c.SendsGossipKey, c.Insecure = test.gossipKey, test.insecure
+		c.Credential = func() ([]byte, error) { return []byte(test.credential), nil }
+		// The context is canceled, so an allowed request fails before it connects.
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		target := ParseTarget(test.host)
+		_, err := c.fetchFrom(ctx, target, http.MethodPost, "/keyring", nil)
+		rejection := diagnose.SecretInPlaintext.Wrap(target.String(), nil)
+		if allowed := err.Error() != rejection.Error(); allowed != test.allowed {
+			t.Errorf("%s: got %v, want allowed = %t", test.name, err, test.allowed)
+		}
 	}
 }
 
-func TestBlockedClientPortDoesNotPermitPlaintext(t *testing.T) {
-	const remote, local = remoteHost + ":7403", "127.0.0.1:7403"
-	tlsConfig := new(tls.Config)
-	for _, test := range []struct {
-		tls     *tls.Config
-		address string
-		purpose Purpose
-		want    bool
-	}{
-		{tlsConfig, remote, PurposeChange, true},
-		{tlsConfig, remote, PurposeBackup, true},
-		{tlsConfig, remote, PurposeDiagnose, false},
-		{tlsConfig, local, PurposeChange, false},
-		{nil, remote, PurposeBackup, false},
-	} {
-		got := newTestClient(test.tls).requiresTLS(Probe{err: errors.New("blocked")}, test.address, test.purpose)
-		if got != test.want {
-			t.Errorf("requiresTLS(%+v) = %t, want %t", test, got, test.want)
-		}
+func TestTLSSettingsSelectTLSWithoutPlaintextProbe(t *testing.T) {
+	tier.System(t)
+	var requests []string
+	node := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		requests = append(requests, r.URL.Path+" "+r.Header.Get("Authorization"))
+	}))
+	defer node.Close()
+	c := newTestClient(new(tls.Config))
+	c.Credential = func() ([]byte, error) { return []byte("secret"), nil }
+	// This address reaches the node, but does not count as loopback.
+	other := ParseTarget("0.0.0.0:" + netaddr.Port(node.Listener.Addr().String()))
+	if _, err := c.fetchFrom(t.Context(), other, http.MethodGet, "/snapshot", nil); !diagnose.LacksTLS(err) {
+		t.Errorf("request beyond loopback: got %v, want an error about TLS", err)
+	}
+	if _, err := c.fetchFrom(t.Context(), ParseTarget(node.URL), http.MethodGet, "/status", nil); err != nil {
+		t.Errorf("request over loopback: %v", err)
+	}
+	node.Close()
+	if want := []string{"/status "}; !slices.Equal(requests, want) {
+		t.Errorf("plaintext requests: %q, want %q", requests, want)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/security/tlsmux"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -124,49 +124,22 @@ func (c *Client) responseTimeout(method string) time.Duration {
 	return c.Timeout
 }
 
-// Send sends a request to t, with the credential if there is one. It uses TLS if the port does. The
-// caller must close the response body.
+// Send sends a request to t, with the credential if there is one. It uses TLS if the address or the
+// user's settings select it. The caller must close the response body.
 func (c *Client) Send(ctx context.Context, t *Target, method, path string, body []byte) (*http.Response, error) {
-	address, useTLS := t.Address, t.tlsOnly
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+t.Address+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, c.UsageErrorf("--http: %v", err)
 	}
-	cfg, tlsErr := c.TLSConfig()
-	preferTLS := cfg != nil || tlsErr != nil
-	if !useTLS {
-		if useTLS, err = detectTLS(ctx, address, preferTLS, c.Timeout); err != nil {
-			return nil, diagnose.HTTPError(address, err)
-		}
-	}
-	if c.SendsGossipKey && method == http.MethodPost && t.isRemote && !useTLS {
-		return nil, diagnose.KeyInPlaintext.Wrap(t.String(), nil)
-	}
-	// Unlike the default transport, this one uses no proxy.
-	transport := &http.Transport{
-		ResponseHeaderTimeout: c.responseTimeout(method),
-		DisableKeepAlives:     true,
-	}
-	fellBackToPlaintext := !useTLS && preferTLS
-	if useTLS {
-		if tlsErr != nil {
-			return nil, tlsErr
-		}
-		request.URL.Scheme, transport.TLSClientConfig = "https", cfg
-	}
 	request.Header.Set("Content-Type", "application/json")
+	isProbe := path == PathHealth || path == PathReady
 	credential, credentialErr := c.Credential() // the error matters only if the node requires a credential
-	switch {
-	// Skip certificate verification for health checks. They carry no secrets, and must work without
-	// the CA certificate.
-	case path == PathHealth || path == PathReady:
-		transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
-	case len(credential) > 0 && !fellBackToPlaintext && !t.omitCredential:
+	if len(credential) > 0 && !isProbe && !t.omitCredential {
 		request.Header.Set("Authorization", "Bearer "+string(credential))
 	}
-	response, err := (&http.Client{Transport: transport}).Do(request)
+	response, err := c.roundTrip(request, t, isProbe)
 	if err != nil {
-		return nil, diagnose.HTTPError(address, err)
+		return nil, err
 	}
 	if response.Header.Get("WWW-Authenticate") == "" {
 		return response, nil
@@ -183,6 +156,61 @@ func (c *Client) Send(ctx context.Context, t *Target, method, path string, body 
 	}
 }
 
+// roundTrip sends a request to t over TLS or in plaintext.
+//
+// A node with a certificate has no TLS on a loopback port that it trusts, and a gateway has none on
+// its port for probes. A request to such a port is repeated in plaintext, without the credential.
+func (c *Client) roundTrip(request *http.Request, t *Target, isProbe bool) (*http.Response, error) {
+	cfg, err := c.TLSConfig()
+	mayLackTLS := !t.tlsOnly && (isProbe || netaddr.IsLoopback(netaddr.Host(t.Address)))
+	switch {
+	case cfg == nil && err == nil && !t.tlsOnly:
+		if err := c.checkPlaintext(request, t); err != nil {
+			return nil, err
+		}
+		return c.do(request, "http", nil)
+	case isProbe: // a probe carries no secrets, and must work without the CA certificate
+		cfg = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
+	case err != nil:
+		return nil, err
+	}
+	response, err := c.do(request, "https", cfg)
+	if !mayLackTLS || !diagnose.LacksTLS(err) {
+		return response, err
+	}
+	request.Header.Del("Authorization")
+	return c.do(request, "http", nil)
+}
+
+// checkPlaintext returns an error if a request without TLS would carry a secret across a network.
+func (c *Client) checkPlaintext(request *http.Request, t *Target) error {
+	hasGossipKey := c.SendsGossipKey && request.Method == http.MethodPost
+	hasSecret := hasGossipKey || request.Header.Get("Authorization") != ""
+	if !hasSecret || c.Insecure || netaddr.IsLocal(request.Context(), t.Address) {
+		return nil
+	}
+	return diagnose.SecretInPlaintext.Wrap(t.String(), nil)
+}
+
+// do sends a copy of request with the given scheme.
+func (c *Client) do(request *http.Request, scheme string, cfg *tls.Config) (*http.Response, error) {
+	request = request.Clone(request.Context())
+	request.URL.Scheme = scheme
+	request.Body, _ = request.GetBody() // the body is in memory
+	// Unlike the default transport, this one uses no proxy.
+	transport := &http.Transport{
+		ResponseHeaderTimeout: c.responseTimeout(request.Method),
+		TLSHandshakeTimeout:   c.Timeout,
+		TLSClientConfig:       cfg,
+		DisableKeepAlives:     true,
+	}
+	response, err := (&http.Client{Transport: transport}).Do(request)
+	if err != nil {
+		return nil, diagnose.HTTPError(request.URL.Host, err)
+	}
+	return response, nil
+}
+
 // deniedHint returns the hint for a request that the access rules of an HTTP port rejected.
 func (c *Client) deniedHint(response *http.Response) string {
 	if response.StatusCode == http.StatusUnauthorized {
@@ -194,23 +222,6 @@ func (c *Client) deniedHint(response *http.Response) string {
 		}
 	}
 	return "pass the --credential-file, or --cert and --key, of an identity with the admin permission"
-}
-
-// detectTLS reports whether to use TLS on an HTTP port: either the port requires it, or the port
-// offers it and preferTLS is set. It sends one plaintext request that contains no secret.
-func detectTLS(ctx context.Context, address string, preferTLS bool, timeout time.Duration) (bool, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+PathHealth, nil)
-	if err != nil {
-		return false, err
-	}
-	response, err := (&http.Transport{ResponseHeaderTimeout: timeout, DisableKeepAlives: true}).RoundTrip(request)
-	if err != nil {
-		return false, err
-	}
-	// A net/http server that expects TLS responds to a plaintext request with HTTP/1.0 and status
-	// 400.
-	tlsRequired := response.StatusCode == http.StatusBadRequest && response.ProtoMinor == 0
-	return tlsRequired || (preferTLS && response.Header.Get(tlsmux.OptionalHeader) != ""), response.Body.Close()
 }
 
 // DefaultHTTPPort is the port to use for an HTTP address that has none.

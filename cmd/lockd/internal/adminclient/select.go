@@ -39,8 +39,6 @@ type Target struct {
 	// omitCredential is true if Address is a loopback address that was derived from a remote
 	// endpoint. A different node may be listening there, so the credential is not sent.
 	omitCredential bool
-	// isRemote is true if the node was discovered via the endpoints and is on another host.
-	isRemote bool
 
 	Status lockd.NodeStatus // zero until Identify succeeds
 	Err    error            // error from Identify

@@ -237,7 +237,7 @@ func (c *Client) explain(ctx context.Context, p Probe) error {
 	case !fromClient || rejection.Code != 0 || err != nil:
 		return p.err
 	case p.timedOut():
-		if _, err := detectTLS(ctx, p.Endpoint, false, min(c.Timeout, diagnose.DialTimeout)); err == nil {
+		if diagnose.ServesHTTP(ctx, p.Endpoint, min(c.Timeout, diagnose.DialTimeout)) {
 			return diagnose.IsHTTPPort.Wrap(p.Endpoint, nil)
 		}
 		return diagnose.WaitingForCluster.Wrap(p.Endpoint, nil)

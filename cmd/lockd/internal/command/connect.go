@@ -187,6 +187,7 @@ func (c *Context) NewAdminClient() *adminclient.Client {
 		},
 		Timeout:       c.Timeout(),
 		HasClientCert: c.Flags.String("cert") != "",
+		Insecure:      c.Flags.Bool("insecure"),
 		ClientConfig:  c.ClientConfig,
 		Connect:       c.Connect,
 		Disconnect:    c.Disconnect,

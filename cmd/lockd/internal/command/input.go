@@ -123,6 +123,10 @@ func (c *Context) warnAboutSettings(settings *config.Config) {
 	if c.IsOneOf("serve") && settings.TLSCert == "" && (requiresTLS || c.IsEnabled("tls") || c.IsEnabled("cert")) {
 		c.Warnf("this node does not use TLS, because tls_cert is not set")
 	}
+	if c.IsOneOf("serve") && c.Flags.Bool("check-config") && settings.RestrictsRemoteHTTP() {
+		c.Warnf("other hosts and proxies can use only /health, /ready and /metrics on the HTTP port, " +
+			"unless they have TLS and a client certificate; see docs/security.md")
+	}
 }
 
 // checkValues rejects the paths and addresses that are probably not what the user meant. Package

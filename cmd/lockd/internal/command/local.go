@@ -41,8 +41,8 @@ type localNode struct {
 func (c *Context) findLocalNode(ctx context.Context) error {
 	switch {
 	case c.IsOneOf("serve"):
-		if c.Flags.Bool("check-config") && !c.HasNodeSettings() {
-			c.local = c.readLocalNode()
+		if c.Flags.Bool("check-config") && !c.HasNodeSettings() && !c.IsOnCommandLine("insecure") {
+			c.local = c.readInstalledNode(nil)
 		}
 	case c.IsOneOf("cluster recover"):
 		_, err := os.Stat(config.Defaults().DataDir)

@@ -102,7 +102,7 @@ func (c *Context) isUsedByOther(ctx context.Context, address, listen string, cfg
 	isOwn := netaddr.Port(listen) == netaddr.Port(address) &&
 		slices.Contains([]string{"", "0.0.0.0", "::", "localhost", netaddr.Host(address)}, netaddr.Host(listen))
 	if isOwn && (cfg == nil || c.hasFlag("http")) {
-		return false // the settings work for any process, because HTTP requests detect TLS
+		return false // the settings work for any process, because a loopback port may lack TLS
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultProbeTimeout)
 	defer cancel()
@@ -129,7 +129,7 @@ func (c *Context) localTLS(ctx context.Context, node localNode) (*tls.Config, er
 		info, err := os.Stat(path)
 		return err == nil && !info.Mode().IsRegular() // doctor's preflight checks need the content
 	})
-	if acceptsPlaintext || hasOwnTrust || hasPipe || c.IsOneOf("health") {
+	if acceptsPlaintext || hasOwnTrust || hasPipe {
 		return nil, nil
 	}
 	cfg, err := trustNode(s)

@@ -49,7 +49,8 @@ func (c *Config) readVariables(e Environment) (errs []error) {
 	for _, s := range Settings() {
 		name := s.EnvVar()
 		value, source := os.Getenv(name), name
-		if value == "" {
+		// An operator's shell may set LOCKD_INSECURE for clients. That must not hide its absence in a unit.
+		if value == "" || (s.Name == "insecure" && e.Variables != nil) {
 			value, source = e.Get(name), name+" in "+e.Variables[name].Source
 		}
 		if value == "" {

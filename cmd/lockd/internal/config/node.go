@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/kuberecord"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -159,6 +160,14 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		errs = append(errs, fmt.Errorf("log_format: invalid format %q (use text or json)", c.LogFormat))
 	}
 	return cfg, errors.Join(errs...)
+}
+
+// RestrictsRemoteHTTP reports whether the HTTP port is meant for other hosts, but has no access
+// rules by which it could serve them without a client certificate.
+func (c *Config) RestrictsRemoteHTTP() bool {
+	isPublished := !netaddr.IsLoopback(netaddr.Host(c.ListenHTTP)) || c.NoLoopbackTrust || len(c.HTTPPublicURLs) > 0
+	isOpen := c.Insecure && c.TLSCert == ""
+	return c.ListenHTTP != lockd.Off && isPublished && c.AccessFile == "" && !isOpen
 }
 
 // usesGossip reports whether the node listens for gossip.

@@ -106,6 +106,20 @@ func IsUnreachable(err error) bool {
 	return isProblem(err, HTTPNotListening, NotHTTPPort, UnknownHost, Unreachable)
 }
 
+// LacksTLS reports whether an error from HTTPError means that the port has answered a TLS handshake
+// in plaintext.
+func LacksTLS(err error) bool { return isProblem(err, HTTPWithoutTLS) }
+
+// ServesHTTP reports whether addr responds to an HTTP request.
+func ServesHTTP(ctx context.Context, addr string, timeout time.Duration) bool {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/health", nil)
+	if err != nil {
+		return false
+	}
+	response, err := (&http.Transport{ResponseHeaderTimeout: timeout, DisableKeepAlives: true}).RoundTrip(request)
+	return err == nil && response.Body.Close() == nil
+}
+
 // servesTLS reports whether a TLS handshake with addr succeeds. It does not verify the
 // certificate.
 func servesTLS(ctx context.Context, addr string) bool {

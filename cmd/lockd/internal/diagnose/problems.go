@@ -156,9 +156,9 @@ var (
 	HTTPWithoutTLS = &Problem{
 		Code:   exit.Unavailable,
 		Format: "the HTTP port %s does not support TLS",
-		Cause: "The HTTP port uses TLS only if the node has a certificate and access rules. " +
-			"If the port listens on loopback, TLS also requires `--no-loopback-trust`.",
-		Remedy: "use --http HOST:7403 without https://",
+		Cause: "The command has TLS settings or an `https://` address, but the node has no certificate. A port on " +
+			"loopback also has no TLS, unless the node has `--no-loopback-trust`.",
+		Remedy: "omit https:// and the TLS flags, or enable TLS on the node",
 	}
 	HTTPNotListening = &Problem{
 		Code:   exit.Unavailable,
@@ -180,12 +180,11 @@ var (
 			"(loopback). `lockd doctor` has the same restriction.",
 		Remedy: remoteAdminRemedy,
 	}
-	KeyInPlaintext = &Problem{
+	SecretInPlaintext = &Problem{
 		Code:   exit.Failure,
-		Format: "the key was not sent to %s: the connection is not encrypted",
-		Cause: "The node is on another host, and its HTTP port does not use TLS. TLS on that port requires both a " +
-			"certificate and access rules.",
-		Remedy: "run the command on the host of a node; to send the key unencrypted, pass --http HOST:PORT",
+		Format: "the request was not sent to %s: it contains a secret, and the connection is not encrypted",
+		Cause:  "The request has a credential or a gossip key, the node is on another host, and the command has no TLS settings.",
+		Remedy: "pass --cacert FILE or --tls; to send the secret in plaintext, pass --insecure",
 	}
 	HTTPOff = &Problem{
 		Code:   exit.Unavailable,
@@ -274,7 +273,7 @@ var Problems = []*Problem{
 	WaitingForCluster,
 	ConflictingHTTP,
 	DifferentClusters,
-	KeyInPlaintext,
+	SecretInPlaintext,
 	TLSRequired,
 	TLSUnsupported,
 	UntrustedCA,

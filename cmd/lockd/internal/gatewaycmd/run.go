@@ -175,7 +175,7 @@ func (d *gatewayDaemon) serve(ctx context.Context, metrics http.Handler) error {
 	}
 	if l := d.announce(listenerHTTP); l != nil {
 		probes := probeHandler(d.gateway.Ready, servingCtx.Done(), metrics)
-		start(&background, func() error { return admin.Serve(openCtx, l, maxHTTPConnections, nil, probes, d.Log) })
+		start(&background, func() error { return admin.Serve(openCtx, l, maxHTTPConnections, probes, d.Log) })
 	}
 	// A gateway that waited for the cluster would block "systemctl start" during an outage.
 	d.Notify("READY=1\nSTATUS=connecting to the cluster")

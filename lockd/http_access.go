@@ -1,0 +1,190 @@
+package lockd
+
+import (
+	"errors"
+	"net/http"
+	"net/netip"
+	"strings"
+
+	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/security/tlsmux"
+)
+
+// handler returns the handler of the HTTP port. If the node has access rules, they apply to admin
+// requests, except to local requests on a port that trusts loopback. The API below /v1 has no such
+// exception and always applies the rules.
+func (n *node) handler() http.Handler {
+	h := n.adminHandler()
+	if n.access != nil {
+		unguarded := h
+		guarded := admin.Authorize(h, n.authorize)
+		trustLoopback := n.trustsLoopback()
+		h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if trustLoopback && admin.IsLocal(r) {
+				unguarded.ServeHTTP(w, r)
+			} else {
+				guarded.ServeHTTP(w, r)
+			}
+		})
+	}
+	publicURLs, _ := admin.ParsePublicURLs(n.config.HTTPPublicURLs) // Config.Validate reports the error
+	h = admin.ProtectFromBrowsers(n.withAPI(h), n.isOwnHost, publicURLs...)
+	h = admin.SupportProxies(n.auditHTTP(n.requireProtection(h)), publicURLs)
+	if n.config.NoLoopbackTrust {
+		h = admin.DistrustLoopback(h)
+	}
+	return tlsmux.Handler(h)
+}
+
+// plaintextMessage is the error text for a request that needs TLS.
+const plaintextMessage = "this port requires TLS: use https://, or pass --cacert to a lockd command"
+
+// requireProtection wraps h so that it serves only encrypted and authenticated requests, apart from
+// probes, metrics and local requests. In a transitional TLS mode, it records the other requests
+// instead of rejecting them.
+func (n *node) requireProtection(h http.Handler) http.Handler {
+	usesTLS, mode := n.httpUsesTLS(), n.config.TLSMode
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isScrape := r.URL.Path == "/metrics" // any access rules still apply
+		isTrusted := n.access == nil && admin.IsLocal(r)
+		if admin.IsProbe(r) || (isScrape && n.access == nil) || isTrusted {
+			h.ServeHTTP(w, r)
+			return
+		}
+		lacksTLS := usesTLS && r.TLS == nil
+		if lacksTLS && !mode.acceptsPlaintext() {
+			http.Error(w, plaintextMessage, http.StatusBadRequest)
+			return
+		}
+		needsIdentity := !isScrape && !admin.IsPublic(r)
+		switch {
+		case !mode.isTransitional():
+		case lacksTLS:
+			n.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksTLS)
+		case needsIdentity && requiresCertificates(n.config.ClientTLS) && !n.isAuthenticated(r):
+			n.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksCertificate)
+		}
+		if needsIdentity && !strings.HasPrefix(r.URL.Path, httpapi.Prefix) { // the API has its own error format
+			if err := n.checkAuthenticated(r); err != nil {
+				admin.Deny(w, err, http.StatusUnauthorized)
+				return
+			}
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// checkAuthenticated returns an error if a request lacks the certificate or credential that the
+// node requires.
+func (n *node) checkAuthenticated(r *http.Request) error {
+	switch {
+	case n.isAuthenticated(r) || n.config.admitsAnonymousHTTP():
+		return nil
+	case n.access != nil:
+		return errors.New("client certificate or credential required")
+	case n.httpUsesTLS() && requiresCertificates(n.config.ClientTLS):
+		return errors.New("client certificate required")
+	}
+	return errors.New("this node cannot authenticate callers, so it serves only probes and metrics to other hosts " +
+		"and proxies: send the request from the node's own host, or see docs/security.md")
+}
+
+// admitsAnonymousHTTP reports whether a request that is not local needs neither a certificate nor a
+// credential. Without access rules, such a request can read the entire state.
+func (c *Config) admitsAnonymousHTTP() bool {
+	return (c.AccessFile != "" || c.Insecure) && !c.requiresClientCertificates()
+}
+
+// isAuthenticated reports whether a request is local or has a verified certificate or a credential.
+// The access rules verify the credential.
+func (n *node) isAuthenticated(r *http.Request) bool {
+	_, hasCredential := httpinput.Credential(r.Header)
+	hasCredential = hasCredential && n.access != nil
+	if hasCredential || admin.IsLocal(r) || len(certificateNames(r)) > 0 {
+		return true
+	}
+	// With RequireAnyClientCert, the program that embeds lockd has verified the certificate.
+	hasCertificate := r.TLS != nil && len(r.TLS.PeerCertificates) > 0
+	return hasCertificate && (n.config.requiresClientCertificates() || n.hasNodeCertificate(r))
+}
+
+// httpUsesTLS reports whether the HTTP port accepts TLS. A port that trusts loopback has no use for
+// it.
+func (n *node) httpUsesTLS() bool { return n.config.ClientTLS != nil && !n.trustsLoopback() }
+
+// reportedHTTP returns the HTTP address for Status responses on the client port. The address starts
+// with https:// if even local requests need TLS.
+func (n *node) reportedHTTP() string {
+	switch {
+	case n.httpListener == nil:
+		return Off
+	case n.httpUsesTLS() && n.access != nil && !n.config.TLSMode.acceptsPlaintext():
+		return "https://" + n.listenAddresses().HTTP
+	}
+	return n.listenAddresses().HTTP
+}
+
+// trustsLoopback reports whether the HTTP port listens only on loopback and trusts local requests.
+func (n *node) trustsLoopback() bool {
+	addr, err := netip.ParseAddrPort(n.httpListener.Addr().String())
+	return err == nil && addr.Addr().Unmap().IsLoopback() && !n.config.NoLoopbackTrust
+}
+
+// identify authenticates an HTTP request by its bearer credential or client certificate.
+func (n *node) identify(r *http.Request) (*access.Identity, error) {
+	var auth access.AuthInfo
+	if credential, ok := httpinput.Credential(r.Header); ok {
+		hash := access.HashOf([]byte(credential))
+		auth.Credential = &hash
+	}
+	auth.Names = certificateNames(r)
+	return n.access.Rules().Identify(auth)
+}
+
+// identifyAdmin is like identify, but a node certificate that the rules do not list may administer
+// the cluster. Backups and commands on a node's host rely on that. It adds no privilege, because
+// the node's key already gives full control over the Raft port.
+func (n *node) identifyAdmin(r *http.Request) (*access.Identity, error) {
+	identity, err := n.identify(r)
+	if err != nil || identity.Name != access.Anonymous {
+		return identity, err
+	}
+	if n.hasNodeCertificate(r) {
+		return access.NodeIdentity(), nil
+	}
+	return identity, nil
+}
+
+func (n *node) hasNodeCertificate(r *http.Request) bool {
+	hasCertificate := r.TLS != nil && len(r.TLS.PeerCertificates) > 0
+	return hasCertificate && n.config.CheckNode != nil && n.config.CheckNode(*r.TLS) == nil
+}
+
+// certificateNames returns the names in the verified client certificate of a request, if any.
+func certificateNames(r *http.Request) []string {
+	if r.TLS == nil {
+		return nil
+	}
+	return server.CertNames(r.TLS.VerifiedChains)
+}
+
+// authorize returns an error if the caller may not use the requested admin endpoint. The result
+// authenticated is false if the caller is anonymous or its credential is invalid.
+//
+// Every endpoint requires the admin permission, except that permission to see all locks is
+// sufficient for /metrics. A metrics scraper therefore needs no permission to change the cluster.
+func (n *node) authorize(r *http.Request) (authenticated bool, err error) {
+	identity, err := n.identifyAdmin(r)
+	if err != nil {
+		return false, err
+	}
+	_, canSeeAll := identity.Allows(access.See, "")
+	if _, ok := identity.Allows(access.Admin, ""); ok || (canSeeAll && r.URL.Path == "/metrics") {
+		return true, nil
+	}
+	return identity.Name != access.Anonymous, errors.New(identity.DenialMessage(access.Admin, ""))
+}
