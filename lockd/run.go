@@ -101,9 +101,14 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 	tasks.start(serveCtx, "removal monitor", func(ctx context.Context) error {
 		return n.cluster.WatchRemoval(ctx, n.onRemovalChange)
 	})
-	if n.expectsPeers() {
-		tasks.start(serveCtx, "address announcer", n.cluster.AnnounceAddress)
+	if !isWildcard(n.raftAddress) {
+		tasks.start(serveCtx, "address announcer", func(ctx context.Context) error {
+			return n.cluster.AnnounceAddress(ctx, n.expectsPeers())
+		})
 	}
+	tasks.start(serveCtx, "member search", func(ctx context.Context) error {
+		return n.cluster.FindMovedMembers(ctx, n.monitor.FindMembers)
+	})
 	if n.gossip != nil {
 		tasks.start(serveCtx, "gossip monitor", n.cluster.JoinLeaderGossip)
 	}

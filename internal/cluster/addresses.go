@@ -14,14 +14,19 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// announceInterval is the time between announcements of a changed address.
-const announceInterval = time.Second
+const (
+	// announceInterval is the time between announcements of a changed address.
+	announceInterval = time.Second
+	// searchInterval is how long a node is without a leader before it searches for members that
+	// have moved, and the time between searches. An ordinary election takes less time.
+	searchInterval = 3 * time.Second
+)
 
 // addressChanges records the new Raft addresses that members have announced.
 //
-// The leader dials the address in the configuration, so it cannot reach a member that has moved.
-// The member contacts the leader instead, and the leader updates the configuration without changing
-// the set of voters. This works as long as a majority of the voters keep their old addresses.
+// A member that has moved contacts the leader, and the leader updates the configuration without
+// changing the set of voters. If a majority has moved, [Node.FindMovedMembers] first enables an
+// election.
 type addressChanges struct {
 	mu      sync.Mutex // guards pending
 	pending map[raft.PeerID]string
@@ -80,16 +85,16 @@ func isValidAddress(text string) bool {
 }
 
 // AnnounceAddress runs until ctx is done. It announces this node's Raft address whenever the
-// configuration contains a different one.
-func (n *Node) AnnounceAddress(ctx context.Context) error {
+// configuration contains a different one. The only member of a cluster does so only if it
+// expectsPeers.
+func (n *Node) AnnounceAddress(ctx context.Context, expectsPeers bool) error {
 	ticker := time.NewTicker(announceInterval)
 	defer ticker.Stop()
 	logged := false
 	for {
 		s, _, err := n.Raft.Status(ctx)
-		isOutdated := func(p raft.Peer) bool { return p.ID == n.Self && p.Address != n.Address }
-		i := slices.IndexFunc(s.Config.Peers(), isOutdated)
-		if err == nil && i >= 0 {
+		i := indexOfOutdated(s.Config, n.Self, n.Address)
+		if err == nil && i >= 0 && (expectsPeers || len(s.Config.Peers()) > 1) {
 			if !logged {
 				n.Logger.Info("Raft address changed; announcing it to the cluster",
 					slog.String("before", s.Config.Peers()[i].Address), slog.String("now", n.Address))
@@ -112,15 +117,61 @@ func (n *Node) sendAddress(ctx context.Context, s raft.Status) {
 		n.addressChanges.record(s.Config, n.Self, n.Address)
 		return
 	}
+	recipients := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == n.Self })
+	for i, p := range recipients {
+		if address, connected := n.Transport.PeerAddress(p.ID); connected {
+			recipients[i].Address = address
+		}
+	}
+	n.sendAddressTo(ctx, recipients)
+}
+
+func (n *Node) sendAddressTo(ctx context.Context, recipients []raft.Peer) {
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, p := range s.Config.Peers() {
-		if p.ID != n.Self {
-			wg.Go(func() { _, _ = peers.Call(ctx, n.Transport, p.Address, peers.Request{NewAddress: n.Address}) })
-		}
+	for _, p := range recipients {
+		wg.Go(func() { _, _ = peers.Call(ctx, n.Transport, p.Address, peers.Request{NewAddress: n.Address}) })
 	}
 	wg.Wait()
+}
+
+// FindMovedMembers runs until ctx is done. While this node has no leader, it calls search, which
+// returns the nodes of this cluster that it found, and suggests their addresses to the transport.
+// The configuration stays unchanged, and the transport verifies the identity of each peer, so the
+// results cannot affect safety.
+func (n *Node) FindMovedMembers(
+	ctx context.Context,
+	search func(ctx context.Context, members []raft.Peer) []raft.Peer,
+) error {
+	hasLeader := func(s raft.SoftState) bool { return !s.Leader.IsZero() }
+	for n.Role.Wait(ctx, func(s raft.SoftState) bool { return !hasLeader(s) }) == nil && ctx.Err() == nil {
+		if n.Role.WaitTimeout(ctx, searchInterval, hasLeader) == nil {
+			continue
+		}
+		s, _, err := n.Raft.Status(ctx)
+		if err != nil || !s.Config.Contains(n.Self) {
+			continue // the node is stopping, or is not a member
+		}
+		var unlisted []raft.Peer
+		for _, p := range search(ctx, s.Config.Peers()) {
+			n.Transport.SuggestAddress(p.ID, p.Address)
+			if !s.Config.Contains(p.ID) {
+				unlisted = append(unlisted, p)
+			}
+		}
+		// The leader may have joined while this node was down. AnnounceAddress does not reach it.
+		if indexOfOutdated(s.Config, n.Self, n.Address) >= 0 {
+			n.sendAddressTo(ctx, unlisted)
+		}
+	}
+	return nil //nolint:nilerr // the wait fails only when ctx ends
+}
+
+// indexOfOutdated returns the index of a member in c.Peers if c lists it with another address than
+// the given one, and otherwise -1.
+func indexOfOutdated(c raft.Config, id raft.PeerID, address string) int {
+	return slices.IndexFunc(c.Peers(), func(p raft.Peer) bool { return p.ID == id && p.Address != address })
 }
 
 // changeAddress applies one pending address change after verifying the node's identity at the new

@@ -7,7 +7,8 @@
 // only control frames. Simultaneous dials therefore need no coordination, and a process exit is
 // visible on two sockets. If a node that is not listed in SetPeers connects, replies go to the
 // address that it advertised in its handshake. This lets a leader reach a node whose configuration
-// is missing or outdated.
+// is missing or outdated. If a listed peer advertises another address than the listed one, both are
+// dialed in turn, so that nodes that have moved can elect a leader; see [Transport.SuggestAddress].
 //
 // Every connection starts with a handshake. It contains the protocol version, the cluster ID, the
 // IDs of the dialer and the expected peer, and a boot ID that is generated at each start. On a

@@ -112,16 +112,6 @@ func (t *Transport) serve(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// addressOf returns the address of peer, or "" if it is unknown.
-func (t *Transport) addressOf(peer raft.PeerID) string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if ps := t.senders[peer]; ps != nil {
-		return ps.address
-	}
-	return ""
-}
-
 // linger waits for the other side to close. Closing with unread bytes would reset the connection
 // and could discard the last response or TLS alert.
 func linger(pc *peerConn) {
@@ -299,7 +289,7 @@ func (t *Transport) register(c *inboundConn) (existing *inboundConn, rejection *
 		t.stopSender(ps)
 		t.startSender(c.peer, c.address, false)
 	case ps != nil && ps.configured:
-		ps.dialNow() // the peer is reachable again
+		ps.suggest(c.address) // the peer is running again, possibly at a new address
 	}
 	return nil, nil
 }

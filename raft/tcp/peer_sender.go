@@ -28,8 +28,8 @@ const (
 	byeTimeout = 100 * time.Millisecond
 )
 
-// peerSender queues and sends the messages for one peer at one address. Its run goroutine maintains
-// the connection.
+// peerSender queues and sends the messages for one peer. Its run goroutine maintains the
+// connection.
 type peerSender struct {
 	t       *Transport
 	peer    raft.PeerID
@@ -47,6 +47,8 @@ type peerSender struct {
 
 	mu          sync.Mutex  // guards the fields below
 	writer      *connWriter // nil while disconnected
+	alternate   string      // see Transport.SuggestAddress; empty if there is none
+	dialed      string      // address of the current connection; valid if writer is not nil
 	urgentQueue queue
 	logQueue    queue
 }
@@ -127,13 +129,13 @@ func (ps *peerSender) nextBatch(batch []raft.Message, limit int) (_ []raft.Messa
 	return batch, ps.urgentQueue.len()+ps.logQueue.len() == 0
 }
 
-// setWriter sets the writer of the current connection, or nil after a disconnect. A disconnect
-// discards the log queue, because the peer may have restarted and the leader must probe its log
-// again. It also trims the urgent queue to maxDisconnectedMessages.
-func (ps *peerSender) setWriter(w *connWriter) {
+// setWriter sets the writer and the address of the current connection. After a disconnect, w is
+// nil. A disconnect discards the log queue, because the peer may have restarted and the leader must
+// probe its log again. It also trims the urgent queue to maxDisconnectedMessages.
+func (ps *peerSender) setWriter(w *connWriter, address string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.writer = w
+	ps.writer, ps.dialed = w, address
 	if w == nil {
 		ps.t.stats.droppedLog.Add(uint64(ps.logQueue.len()))
 		ps.logQueue.dropOldest(ps.logQueue.len())
@@ -162,15 +164,18 @@ func (ps *peerSender) run(ctx context.Context) {
 	case <-ps.wake:
 	case <-ps.redial:
 	}
+	failed := "" // the address of the latest dial, if that dial failed
 	for backoff := time.Duration(0); ctx.Err() == nil; {
 		delay := time.Duration(0)
 		start := time.Now()
-		pc, _, err := ps.t.dial(ctx, ps.address, hello{kind: connMessages, to: ps.peer})
+		address := ps.nextAddress(failed)
+		pc, _, err := ps.t.dial(ctx, address, hello{kind: connMessages, to: ps.peer})
 		if err == nil {
-			start = time.Now()
-			ps.runConn(ctx, pc)
+			failed, start = "", time.Now()
+			ps.runConn(ctx, pc, address)
 		} else {
-			ps.reportDialError(ctx, err)
+			failed = address
+			ps.reportDialError(ctx, address, err)
 		}
 		if err == nil && time.Since(start) > ps.t.opts.Limits.MaxBackoff {
 			backoff = 0
@@ -193,7 +198,7 @@ func (ps *peerSender) sleep(ctx context.Context, d time.Duration) {
 }
 
 // reportDialError reports a failed dial to the log, the event callbacks and the handler.
-func (ps *peerSender) reportDialError(ctx context.Context, err error) {
+func (ps *peerSender) reportDialError(ctx context.Context, address string, err error) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -203,6 +208,9 @@ func (ps *peerSender) reportDialError(ctx context.Context, err error) {
 		if ps.t.opts.Events.Refused != nil {
 			ps.t.opts.Events.Refused(*rejection)
 		}
+	}
+	if address != ps.address {
+		return // a wrong suggestion says nothing about the peer
 	}
 	if _, ok := errors.AsType[*TLSError](err); ok {
 		code = CodeTLSMismatch
@@ -216,7 +224,7 @@ func (ps *peerSender) reportDialError(ctx context.Context, err error) {
 }
 
 // runConn writes queued messages to pc until the connection closes or ctx is done.
-func (ps *peerSender) runConn(ctx context.Context, pc *peerConn) {
+func (ps *peerSender) runConn(ctx context.Context, pc *peerConn, address string) {
 	stop := context.AfterFunc(ctx, func() {
 		if cause := context.Cause(ctx); errors.Is(cause, errRemoved) {
 			_ = pc.send(controlFrame(frameBye), byeTimeout)
@@ -224,10 +232,14 @@ func (ps *peerSender) runConn(ctx context.Context, pc *peerConn) {
 		pc.closeWithError(context.Cause(ctx))
 	})
 	defer stop()
-	ps.log.Info("connected to peer")
+	if address == ps.address {
+		ps.log.Info("connected to peer")
+	} else {
+		ps.log.Info("connected to peer at another address", "found_at", address)
+	}
 	ps.logLimiter = logLimiter{}
 	w := newConnWriter(ps, pc)
-	ps.setWriter(w)
+	ps.setWriter(w, address)
 	readerDone := make(chan struct{})
 	go func() {
 		defer close(readerDone)
@@ -235,7 +247,7 @@ func (ps *peerSender) runConn(ctx context.Context, pc *peerConn) {
 	}()
 	pc.closeWithError(w.run(readerDone))
 	<-readerDone
-	ps.setWriter(nil)
+	ps.setWriter(nil, "")
 	cause := pc.closeCause()
 	if ctx.Err() != nil {
 		return

@@ -241,6 +241,39 @@ func TestNewAddressIsDialedImmediately(t *testing.T) {
 	})
 }
 
+// Two nodes that have both moved connect in both directions once either has the other's address.
+// A wrong suggestion neither delivers a message to another node nor hides the listed address.
+func TestMovedPeersConnectAtSuggestedAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := newPipeNet()
+		a := net.start(t, peerA, raft.Peer{ID: peerB, Address: "old b"})
+		b := net.start(t, peerB, raft.Peer{ID: peerA, Address: "old a"})
+		peerC := raft.PeerID{Node: 3, Incarnation: 0xc}
+		a.SetPeers([]raft.Peer{{ID: peerB, Address: "old b"}, {ID: peerC, Address: peerC.String()}})
+		a.SuggestAddress(peerC, b.peer.Address)
+		time.Sleep(time.Minute)
+		c := net.start(t, peerC)
+		a.SuggestAddress(peerB, c.peer.Address)
+		time.Sleep(time.Minute)
+		a.sendHeartbeat(peerB, 1)
+		toC := a.sendHeartbeat(peerC, 1)
+		if diff := cmp.Diff([]raft.Message{toC}, c.messages()); diff != "" {
+			t.Errorf("messages after wrong suggestions (-want +got):\n%s", diff)
+		}
+
+		a.SuggestAddress(peerB, b.peer.Address)
+		b.sendHeartbeat(peerA, 1)
+		time.Sleep(time.Minute)
+		if toA, toB := len(a.messages()), len(b.messages()); toA != 1 || toB != 1 {
+			t.Errorf("a received %d messages and b %d, want 1 each", toA, toB)
+		}
+		if address, connected := b.PeerAddress(peerA); address != a.peer.Address || !connected {
+			t.Errorf("PeerAddress = %q, %t; want %q, true", address, connected, a.peer.Address)
+		}
+		closeAll(t, a, b, c)
+	})
+}
+
 // A disconnect caused by a configuration change produces no hint on either side.
 func TestPeerRemovalProducesNoHint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -84,7 +84,8 @@ func (t *Transport) registerSnapshot(
 		return "", fmt.Errorf("%w: unknown peer %v", raft.ErrUnreachable, header.To)
 	}
 	t.snapshotCancels[cancel] = struct{}{}
-	return ps.address, nil
+	address, _ = ps.currentAddress()
+	return address, nil
 }
 
 func (t *Transport) unregisterSnapshot(cancel *context.CancelCauseFunc) {

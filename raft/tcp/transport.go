@@ -204,6 +204,9 @@ func (t *Transport) startSender(peer raft.PeerID, address string, configured boo
 	if configured {
 		ps.dialNow()
 	}
+	if c := t.inboundConns[peer]; configured && c != nil {
+		ps.suggest(c.address) // a node that is catching up can have an outdated configuration
+	}
 	t.senders[peer] = ps
 	t.wg.Go(func() { ps.run(ctx) })
 }

@@ -37,7 +37,7 @@ func TestPartialWriteKeepsFramesIntact(t *testing.T) {
 	ps := &peerSender{t: &Transport{opts: Options{Self: peerA}}, wake: make(chan struct{}, 1)}
 	ps.t.opts.Limits = Limits{LogMessages: 10, LogBytes: 1 << 20, Write: time.Minute}
 	w := newConnWriter(ps, newPeerConn(client))
-	ps.setWriter(w)
+	ps.setWriter(w, "")
 	var sent, got raft.Index
 	for full := false; !full; {
 		full = len(ps.wake) > 0

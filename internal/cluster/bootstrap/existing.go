@@ -167,10 +167,8 @@ func (f *Finder) joinEncryptedGossip(ctx context.Context, leader probeResult) er
 		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: "+
 			"set --join and --gossip-key-file", leader)
 	}
-	for _, m := range f.gossip.Members() {
-		if m.Status == membership.Alive && peers.RaftID(m.Peer) == leader.ID {
-			return nil
-		}
+	if f.isAliveInGossip(leader.ID) {
+		return nil
 	}
 	if err := leader.location.JoinGossip(ctx, f.gossip); err != nil {
 		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: %w", leader, err)

@@ -185,8 +185,18 @@ type survey struct {
 
 // survey probes all candidates and callers.
 func (f *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID) survey {
-	callers := slices.Sorted(maps.Keys(f.recentCallers()))
 	addresses, ambiguousSeeds := f.candidates(ctx)
+	return f.surveyCandidates(ctx, t, self, addresses, ambiguousSeeds)
+}
+
+// surveyCandidates probes the callers and the given results of candidates.
+func (f *Finder) surveyCandidates(
+	ctx context.Context,
+	t *tcp.Transport,
+	self raft.PeerID,
+	addresses, ambiguousSeeds []string,
+) survey {
+	callers := slices.Sorted(maps.Keys(f.recentCallers()))
 	ambiguousSeeds = slices.DeleteFunc(ambiguousSeeds, func(address string) bool {
 		return slices.Contains(addresses, address) || slices.Contains(callers, address)
 	})

@@ -64,14 +64,11 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 		return NewIdentity(cfg), nil // The node has never voted or stored an entry.
 	case len(id.Members) == 0:
 		return id, nil // See Identity.CheckMembers.
-	case cfg.Joins || slices.ContainsFunc(cfg.Members, func(m Member) bool {
-		return m.Name == cfg.Name && slices.Contains(id.Members, m)
-	}):
+	case hasPeers:
 		return id, nil // The cluster ID is derived from the original list, so keep that list.
 	}
-	return Identity{}, fmt.Errorf("%w: it was created with initial cluster %v, but the current setting is %v: "+
-		"keep this node's original entry in the list, or replace the list with --join",
-		ErrOtherNode, id.Members, cfg.Members)
+	return Identity{}, fmt.Errorf("%w: it was created with initial cluster %v, but that setting is missing: "+
+		"keep --initial-cluster, or replace it with --join", ErrOtherNode, id.Members)
 }
 
 // CheckMembers returns an error if cfg names other nodes, but this node has created a cluster alone
