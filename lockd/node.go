@@ -118,6 +118,9 @@ func newNode(c *Config, fail context.CancelCauseFunc) *node {
 // open loads the node's stored data and opens the client, HTTP and gossip ports. It runs before
 // join so that the addresses can be advertised to other nodes.
 func (n *node) open(ctx context.Context) (err error) {
+	if err := host.CheckMemoryLimits(); err != nil {
+		return err
+	}
 	if n.metrics, err = metrics.New(n.config.MeterProvider, n.config.LockClasses); err != nil {
 		return err
 	}
@@ -525,7 +528,7 @@ func (n *node) advertisedRaft(listenAddr net.Addr) string {
 
 // expectsPeers reports whether other nodes are expected to connect to the Raft port.
 func (n *node) expectsPeers() bool {
-	return (n.id.Joins || len(n.id.Members) > 1) && !isWildcard(n.raftAddress)
+	return n.id.Joins || len(n.id.Members) > 1
 }
 
 func (n *node) listenAddresses() Addresses {

@@ -113,5 +113,5 @@ func MemoryLimit() uint64 {
 			limit = min(limit, providerLimit)
 		}
 	}
-	return min(limit, uint64(debug.SetMemoryLimit(-1)), processLimit())
+	return min(limit, uint64(debug.SetMemoryLimit(-1)), rlimitMemory())
 }
