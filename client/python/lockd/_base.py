@@ -51,6 +51,7 @@ class BaseClient:
         cert_file: FilePath | None = None,
         key_file: FilePath | None = None,
         credential_file: FilePath | None = None,
+        insecure: bool | None = None,
         prefer: Preference = "leader",
     ) -> None:
         """Create a client. It connects on the first request.
@@ -74,6 +75,8 @@ class BaseClient:
             cert_file: Client certificate. Default: LOCKD_CERT.
             key_file: Private key of the certificate. Default: LOCKD_KEY, or cert_file.
             credential_file: File that contains the credential. Default: LOCKD_CREDENTIAL_FILE.
+            insecure: Whether the credential may be sent beyond loopback without TLS. It does not
+                turn off TLS or the verification of certificates. Default: LOCKD_INSECURE, or false.
             prefer: The node to connect to: the "leader", for the lowest latency, or "learners", to
                 keep the load of many clients off it. Other nodes are used if necessary.
 
@@ -98,6 +101,7 @@ class BaseClient:
                 cert_file=cert_file,
                 key_file=key_file,
                 credential_file=credential_file,
+                insecure=insecure,
                 tls_required=_config.requires_tls(addresses),
             ),
         )

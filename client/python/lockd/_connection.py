@@ -100,8 +100,8 @@ class Connection(asyncio.BufferedProtocol):
         self._deliver()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        hint = " during the handshake (check the port, TLS settings and client certificate)"
-        self._error = exc or ConnectionError("connection closed" + (hint if self.incarnation == wire.NO_ID else ""))
+        when = "" if self.handshake_done else " during the handshake"
+        self._error = exc or ConnectionResetError(f"connection closed{when}")
         self._deliver()
 
     def _deliver(self) -> None:

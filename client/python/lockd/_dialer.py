@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import itertools
 import os
 import random
@@ -18,7 +19,7 @@ from ._lookup import Lookup, Resolver
 from ._loop import Loop, open_socket
 from ._messages import Node, Welcome, decode, decode_list
 from ._prefer import Ranking
-from .errors import Rejected, error_for_code
+from .errors import Rejected, error_for_code, invalid
 from .wire import Fields
 
 _LOOKUP_TIMEOUT, _CONNECT_TIMEOUT, _HANDSHAKE_TIMEOUT = 60, 5, 30  # seconds
@@ -28,6 +29,7 @@ _WARNING_DELAY = 2  # seconds without a connection
 _QUICK_HANDSHAKE = 0.25  # seconds; a slower one indicates a busy cluster, which needs no second one
 _PREFERRED_NODE_TIMEOUT = 0.2  # seconds for connecting to a preferred node if another one works
 _FAILURE_PENALTY = 30 * wire.SECOND  # for which a failed address is not preferred
+_NAME_MISMATCH_CODES = (62, 64)  # OpenSSL's verification errors for a host name and an IP address
 
 
 def backoff(failures: int) -> float:
@@ -230,9 +232,15 @@ class Dialer:
         try:
             return await self._dial(address)
         except ssl.SSLCertVerificationError as error:
+            remedy = "check that LOCKD_CACERT or ca_file is the cluster's CA certificate"
+            if error.verify_code in _NAME_MISMATCH_CODES:
+                remedy = "use an address in the certificate, or set LOCKD_SERVER_NAME or server_name"
             errors[address] = error_for_code(
-                wire.UNAUTHENTICATED, f"verify certificate of {address}: {error.verify_message}"
+                wire.UNAUTHENTICATED, f"verify certificate of {address}: {error.verify_message} ({remedy})"
             )
+        except (ConnectionResetError, BrokenPipeError, ssl.SSLError) as error:
+            text = str(error) or "connection closed"
+            errors[address] = ConnectionError(text + self._config.security.rejection_hint())
         except (*CONNECTION_ERRORS, Rejected, asyncio.TimeoutError) as error:
             errors[address] = error
         self.deprioritize(address)
@@ -250,6 +258,8 @@ class Dialer:
             targets = await asyncio.wait_for(self._resolver.resolve(host, port), _LOOKUP_TIMEOUT)
         except asyncio.TimeoutError:
             raise OSError(f"resolving {host} has timed out") from None
+        if self._config.security.loopback_only:
+            targets = self._require_loopback(address, targets)
         if len(targets) == 1:
             return await self._dial_target(address, targets[0])
         attempts: dict[Any, asyncio.Task[Connection | None]] = {}
@@ -274,6 +284,21 @@ class Dialer:
         finally:
             _abandon(attempts)
         raise OSError(f"no address for {host}")
+
+    def _require_loopback(self, address: str, targets: list[Any]) -> list[Any]:
+        """Return the targets of an endpoint that are on loopback, or raise an error if none is.
+
+        The error is permanent only for a configured endpoint. A client that reaches the cluster
+        through a local proxy also learns the nodes' own addresses, and must outlast a restart of
+        that proxy.
+        """
+        if local := [target for target in targets if _is_loopback(target)]:
+            return local
+        text = (
+            "a credential is not sent beyond loopback without TLS; configure TLS (LOCKD_CACERT or ca_file), "
+            "or set LOCKD_INSECURE=true to allow plaintext"
+        )
+        raise invalid(f"connect to {address}: {text}") if address in self._config.endpoints else ConnectionError(text)
 
     async def _dial_target(self, address: str, target: Any) -> Connection:
         host, _ = parse_endpoint(address)
@@ -301,6 +326,15 @@ class Dialer:
             raise
         conn.handshake_time = _clock.monotonic() - start
         return conn
+
+
+def _is_loopback(target: Any) -> bool:
+    """Return whether a connection to an address from socket.getaddrinfo stays on this host."""
+    *_, (host, *_) = target
+    ip = ipaddress.ip_address(host)
+    if isinstance(ip, ipaddress.IPv6Address):
+        ip = ip.ipv4_mapped or ip
+    return ip.is_loopback or ip.is_unspecified
 
 
 def _describe(address: str, error: Exception | None) -> str:

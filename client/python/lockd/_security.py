@@ -116,6 +116,7 @@ class Security:
         cert_file: FilePath | None = None,
         key_file: FilePath | None = None,
         credential_file: FilePath | None = None,
+        insecure: bool | None = None,
         tls_required: bool = False,
     ) -> None:
         if tls_required and tls is False:
@@ -126,6 +127,10 @@ class Security:
             server_name = _arguments.text("server_name", server_name)
         self.server_name = server_name or getenv("LOCKD_SERVER_NAME")
         self._credential = _read_credential(credential, credential_file)
+        insecure = _is_true("LOCKD_INSECURE") if insecure is None else _arguments.flag("insecure", insecure)
+        has_credential = bool(self._credential.value or self._credential.files)  # an empty file can be filled later
+        # Whether the credential would cross a network in plaintext at any address but loopback.
+        self.loopback_only = has_credential and not self._tls.value.context and not insecure
 
     @property
     def has_files(self) -> bool:
@@ -156,6 +161,14 @@ class Security:
             if now < start:
                 return f"the client certificate {self._certificate} is not valid before {start:%Y-%m-%dT%H:%M:%SZ}"
         return ""
+
+    def rejection_hint(self) -> str:
+        """Name the setting whose absence may have made a node end the handshake, if there is one."""
+        if not self._tls.value.context:
+            return " (if the node uses TLS, set LOCKD_CACERT or ca_file)"
+        if self._certificate:
+            return ""
+        return " (if the node requires a client certificate, set LOCKD_CERT and LOCKD_KEY, or cert_file and key_file)"
 
     def _read_tls(
         self, tls: object, ca_file: FilePath | None, cert_file: FilePath | None, key_file: FilePath | None

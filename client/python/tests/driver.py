@@ -228,6 +228,7 @@ class Driver:
             identity=request.get("identity"),
             program=request.get("program"),
             credential=request.get("credential"),
+            insecure=request.get("insecure"),
             timeout=request.get("timeout_ms", 120_000) / 1000,
             prefer=request.get("prefer", "leader"),
             **{key: request[key] for key in FILE_SETTINGS if key in request},

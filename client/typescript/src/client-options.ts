@@ -3,6 +3,7 @@
 import { type ClientOptions, splitAddresses } from "./config.js";
 import { LockdError } from "./errors.js";
 import {
+  boolean,
   callback,
   checkOptions,
   duration,
@@ -74,6 +75,7 @@ const CLIENT: Signature = {
     keyFile: text,
     credential: unchecked,
     credentialFile: text,
+    insecure: nullable(boolean),
     onSession: callback,
   } satisfies Record<keyof ClientOptions, Rule>,
   hints: [

@@ -25,6 +25,9 @@ const MAX_FRAMES_PER_WRITE = 32;
 /** All sockets read into this buffer, which bypasses their streams. Each read is copied at once. */
 const READ_BUFFER = Buffer.alloc(64 * 1024);
 
+const CA_REMEDY = "check that LOCKD_CACERT or caFile is the cluster's CA certificate";
+const NAME_REMEDY = "use an address in the certificate, or set LOCKD_SERVER_NAME or tls.servername";
+
 function fixedLookup(address: string): net.LookupFunction {
   const family = net.isIP(address);
   return (_, { all }, done) => nextTick(() => (all ? done(null, [{ address, family }]) : done(null, address, family)));
@@ -87,12 +90,24 @@ export class Connection {
       if (cause instanceof LockdError) throw cause;
       const untrusted = this.#socket instanceof tls.TLSSocket && this.#socket.authorizationError;
       const { code = "", reason = messageOf(cause).trim() } = cause as { code?: string; reason?: string };
-      if (untrusted) throw new LockdError("tls", `verify the node's certificate: ${messageOf(cause)}`, { cause });
-      if (/^(ERR_SSL_|EPROTO$)/.test(code)) throw new LockdError("tls", reason, { cause });
-      if (this.#socket.readableEnded)
-        throw new Error("the node closed the connection during the handshake (it may require TLS)", { cause });
+      if (untrusted) {
+        const remedy = code === "ERR_TLS_CERT_ALTNAME_INVALID" ? NAME_REMEDY : CA_REMEDY;
+        throw new LockdError("tls", `verify the node's certificate: ${messageOf(cause)} (${remedy})`, { cause });
+      }
+      if (/^(ERR_SSL_|EPROTO$)/.test(code)) {
+        throw new LockdError("tls", /alert/i.test(reason) ? reason + this.#rejectionHint() : reason, { cause });
+      }
+      if (this.#socket.readableEnded || code === "ECONNRESET" || code === "EPIPE")
+        throw new Error(`the node closed the connection during the handshake${this.#rejectionHint()}`, { cause });
       throw cause;
     }
+  }
+
+  /** Names the setting whose absence may have made the node end the handshake. */
+  #rejectionHint(): string {
+    if (!this.#secure) return " (if the node uses TLS, set LOCKD_CACERT or caFile)";
+    if (this.#secure.cert || this.#secure.pfx) return "";
+    return " (if the node requires a client certificate, set LOCKD_CERT and LOCKD_KEY, or certFile and keyFile)";
   }
 
   send(type: number, fields: readonly Value[]): void {

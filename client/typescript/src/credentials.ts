@@ -29,6 +29,11 @@ export interface CredentialOptions {
   credential?: string | Uint8Array | undefined;
   /** The file that contains the credential. Default: LOCKD_CREDENTIAL_FILE. */
   credentialFile?: string | undefined;
+  /**
+   * Whether the credential may be sent beyond loopback without TLS. It does not turn off TLS or the
+   * verification of certificates. Default: LOCKD_INSECURE, or false.
+   */
+  insecure?: boolean | undefined;
 }
 
 /** The TLS options and the credential for one connection attempt. */
@@ -57,6 +62,8 @@ interface LoadedTLS {
 
 /** Provides the current certificates and credential of a client. */
 export class Credentials {
+  /** Whether the credential would cross a network in plaintext at any address but loopback. */
+  readonly loopbackOnly: boolean = false;
   readonly #options: ConnectionOptions = {};
   readonly #files: TLSFiles;
   readonly #credentialFile: SettingFile | undefined;
@@ -75,10 +82,16 @@ export class Credentials {
     this.#credentialFile = resolveCredentialFile(options);
     this.#credential = toCredential(this.#credentialFile?.text() ?? options.credential ?? "");
     this.#files = resolveTLSFiles(options);
-    const enabled = options.tls ?? (tlsFromEnv() || requireTLS);
-    if (!enabled && !this.#files.ca && !this.#files.cert) return;
+    const enabled = options.tls ?? (booleanFromEnv("LOCKD_TLS") || requireTLS);
+    const insecure = options.insecure ?? booleanFromEnv("LOCKD_INSECURE");
+    if (!enabled && !this.#files.ca && !this.#files.cert) {
+      this.loopbackOnly = this.#credential.length > 0 && !insecure;
+      return;
+    }
     if (typeof enabled === "object") this.#options = { ...enabled };
     else if (options.tls !== true) this.#options = { servername: env("LOCKD_SERVER_NAME") };
+    // Otherwise NODE_TLS_REJECT_UNAUTHORIZED, set for another service, would disable verification.
+    this.#options.rejectUnauthorized ??= true;
     this.#tls = this.#loadTLS();
   }
 
@@ -188,10 +201,10 @@ function resolveTLSFiles({ tls, caFile, certFile, keyFile }: CredentialOptions):
   return { ca, cert, key };
 }
 
-function tlsFromEnv(): boolean {
-  const flag = env("LOCKD_TLS") ?? "false";
+function booleanFromEnv(name: string): boolean {
+  const flag = env(name) ?? "false";
   const enabled = /^(1|t|true|y|yes|on)$/i.test(flag);
-  if (!enabled && !/^(0|f|false|n|no|off)$/i.test(flag)) throw invalid("LOCKD_TLS", flag, "true or false");
+  if (!enabled && !/^(0|f|false|n|no|off)$/i.test(flag)) throw invalid(name, flag, "true or false");
   return enabled;
 }
 

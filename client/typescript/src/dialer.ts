@@ -4,6 +4,7 @@ import { type Config, parseEndpoint } from "./config.js";
 import { Connection } from "./connection.js";
 import type { CredentialState } from "./credentials.js";
 import { type ErrorCode, hasCode, LockdError, messageOf } from "./errors.js";
+import { requireLoopback } from "./loopback.js";
 import { NodeRanking } from "./preference.js";
 import { Resolver } from "./resolver.js";
 import { OutageWarnings, warn } from "./warnings.js";
@@ -195,7 +196,10 @@ export class Dialer {
     let isComplete = true;
     try {
       race.throwIfAborted();
-      for (const ip of await abortable(this.#resolver.resolve(parseEndpoint(endpoint).host, used.tls?.lookup), race)) {
+      let addresses = await abortable(this.#resolver.resolve(parseEndpoint(endpoint).host, used.tls?.lookup), race);
+      if (this.#config.credentials.loopbackOnly)
+        addresses = requireLoopback(addresses, this.#config.endpoints.includes(endpoint));
+      for (const ip of addresses) {
         if (race.pending.has(`${endpoint} ${ip}`)) {
           isComplete = false;
           continue;

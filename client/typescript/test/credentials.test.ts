@@ -227,6 +227,16 @@ test("a CA bundle works after truncation, pasting, concatenation or conversion t
   }
 });
 
+test("neither variable turns off the verification of certificates", async (t) => {
+  const { caFile, ...options } = setUp(t).options;
+  for (const [name, value] of Object.entries({ NODE_TLS_REJECT_UNAUTHORIZED: "0", LOCKD_INSECURE: "true" })) {
+    process.env[name] = value;
+    t.after(() => delete process.env[name]);
+  }
+  await using client = new Client(options);
+  await assert.rejects(client.get("a"), { code: "tls", message: /verify the node's certificate.*LOCKD_CACERT/ });
+});
+
 test("the scheme of an endpoint selects TLS", () => {
   const plain = resolveConfig({ endpoints: "lockd://a tcp://b:1 http://[::1]:2/" });
   assert.deepEqual([plain.endpoints, plain.credentials.reload().tls], [["a:7400", "b:1", "[::1]:2"], undefined]);

@@ -57,6 +57,7 @@ interface Request {
   fail?: boolean;
   grace_ms?: number;
   identity?: string;
+  insecure?: boolean;
   interrupt?: boolean;
   key_file?: string;
   liveness?: boolean;
@@ -257,6 +258,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
       identity,
       program,
       credential,
+      insecure: request.insecure,
       onSession(state) {
         console.error("session", state);
         return enter("callbacks", "onSession");

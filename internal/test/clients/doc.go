@@ -27,7 +27,8 @@
 //
 //	connect    endpoints, ttl_ms, identity?,  Creates the client, which may connect lazily.
 //	           program?, credential?,         This is always the first request.
-//	           ca_file?, cert_file?,
+//	           insecure?,                     An absent option has the client's default, which
+//	           ca_file?, cert_file?,          can come from the environment.
 //	           key_file?, credential_file?,   block installs hooks; see "Blocked application code".
 //	           block?, prefer?, timeout_ms?   prefer is leader or learners. timeout_ms is the
 //	                                          client's request timeout.

@@ -62,7 +62,7 @@ func (d *driver) connectRequest(ttl time.Duration) Request {
 // startDriver starts a driver. Each element of env adds a variable in the form NAME=VALUE.
 func (fx *fixture) startDriver(env ...string) *driver {
 	fx.Helper()
-	d := &driver{fixture: fx, proxy: fx.startProxy(), lines: make(chan string, maxBufferedLines)}
+	d := &driver{fixture: fx, proxy: fx.startProxy(loopback), lines: make(chan string, maxBufferedLines)}
 	d.stderrFile = filepath.Join(fx.TempDir(), "stderr")
 	stderr, err := os.Create(d.stderrFile)
 	fx.must(err)

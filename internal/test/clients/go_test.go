@@ -47,6 +47,29 @@ type goDriver struct {
 	finishers sync.Map // maps a request ID to the function that the finish operation calls
 }
 
+func (d *goDriver) connect(r clients.Request) error {
+	env, err := client.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	config := client.Config{
+		Endpoints:      r.Endpoints,
+		Prefer:         client.Preference(r.Prefer),
+		TTL:            ttl(r),
+		RequestTimeout: millis(r.TimeoutMillis),
+		Identity:       r.Identity,
+		Program:        r.Program,
+		Credential:     []byte(r.Credential),
+		Insecure:       r.Insecure,
+		TLS:            env.TLS,
+		CAFile:         cmp.Or(r.CAFile, env.CAFile),
+		CertFile:       r.CertFile, KeyFile: r.KeyFile, CredentialFile: r.CredentialFile,
+	}
+	d.hooks.install(r, &config)
+	d.client, err = client.New(config)
+	return err
+}
+
 func (d *goDriver) run() {
 	cancels := map[int]context.CancelFunc{}
 	for requests := json.NewDecoder(os.Stdin); ; {
@@ -56,20 +79,7 @@ func (d *goDriver) run() {
 		}
 		switch r.Op {
 		case "connect":
-			config := client.Config{
-				Endpoints:      r.Endpoints,
-				Prefer:         client.Preference(r.Prefer),
-				TTL:            ttl(r),
-				RequestTimeout: millis(r.TimeoutMillis),
-				Identity:       r.Identity,
-				Program:        r.Program,
-				Credential:     []byte(r.Credential),
-				CAFile:         r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, CredentialFile: r.CredentialFile,
-			}
-			d.hooks.install(r, &config)
-			var err error
-			d.client, err = client.New(config)
-			write(r, clients.Response{}, err)
+			write(r, clients.Response{}, d.connect(r))
 		case "cancel":
 			cancels[r.TargetID]()
 			write(r, clients.Response{}, nil)

@@ -64,6 +64,7 @@ type Request struct {
 	CertFile       string `json:"cert_file,omitempty"`
 	KeyFile        string `json:"key_file,omitempty"`
 	CredentialFile string `json:"credential_file,omitempty"`
+	Insecure       bool   `json:"insecure,omitempty"`
 }
 
 // Response is a line of output from a driver. It is an event if Event is set, and otherwise the

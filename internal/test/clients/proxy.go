@@ -37,12 +37,15 @@ type proxyConn struct {
 	toNode     net.Conn
 }
 
-func (fx *fixture) startProxy() *proxy {
+const loopback = "127.0.0.1"
+
+// startProxy starts a proxy that listens on the given IP address.
+func (fx *fixture) startProxy(ip string) *proxy {
 	p := &proxy{nodes: fx.cluster.Endpoints(), filter: passAll}
 	fx.Cleanup(p.wg.Wait)
 	var listeners []net.Listener
 	for range p.nodes {
-		l, err := new(net.ListenConfig).Listen(fx.Context(), "tcp", "127.0.0.1:0")
+		l, err := new(net.ListenConfig).Listen(fx.Context(), "tcp", net.JoinHostPort(ip, "0"))
 		fx.must(err)
 		fx.Cleanup(func() { _ = l.Close() })
 		listeners, p.endpoints = append(listeners, l), append(p.endpoints, l.Addr().String())
@@ -135,17 +138,23 @@ func encode(m wire.Message) []byte {
 // rewriteAddresses replaces node addresses in m with proxy addresses, so the client cannot bypass
 // the proxy. The caller must hold p.mu.
 func (p *proxy) rewriteAddresses(m wire.Message) {
-	var nodes []wire.Node
-	if welcome, ok := m.(*wire.Welcome); ok {
-		nodes = welcome.Nodes
-	} else if changed, ok := m.(*wire.Nodes); ok {
-		nodes = changed.Nodes
-	}
+	nodes := advertisedNodes(m)
 	for i, n := range nodes {
 		if index := slices.Index(p.nodes, n.Address); index >= 0 {
 			nodes[i].Address = p.endpoints[index]
 		}
 	}
+}
+
+// advertisedNodes returns the node list in m, or nil if m has none.
+func advertisedNodes(m wire.Message) []wire.Node {
+	switch m := m.(type) {
+	case *wire.Welcome:
+		return m.Nodes
+	case *wire.Nodes:
+		return m.Nodes
+	}
+	return nil
 }
 
 func passAll(_ *proxyConn, m wire.Message) wire.Message { return m }

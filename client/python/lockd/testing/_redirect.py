@@ -57,7 +57,7 @@ class Redirect:
         _redirected[id(client)] = client
         key = os.getpid(), id(client)
         if key not in self._workers:
-            security = Security(tls=False, credential=b"")
+            security = Security(tls=False, credential=b"", insecure=False)
             config = dataclasses.replace(client._config, endpoints=[self.endpoint], security=security)
             _, worker = self._workers.setdefault(key, (client, Worker(config)))
             self._apply_timeout(worker.engine)

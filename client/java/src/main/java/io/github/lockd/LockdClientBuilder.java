@@ -71,6 +71,7 @@ public final class LockdClientBuilder {
     private String serverName;
     private String credential;
     private Path credentialFile;
+    private Boolean insecure;
     private HostResolver resolver = InetAddress::getAllByName;
     private Tracer tracer;
     private Consumer<SessionState> sessionListener;
@@ -305,6 +306,19 @@ public final class LockdClientBuilder {
     }
 
     /**
+     * Allows the {@linkplain #credential credential} to be sent beyond loopback without TLS. It does
+     * not turn off TLS or the verification of certificates. The default is {@code LOCKD_INSECURE},
+     * or else false.
+     *
+     * @param allowed whether the credential may cross a network in plaintext
+     * @return this builder
+     */
+    public LockdClientBuilder insecure(boolean allowed) {
+        this.insecure = allowed;
+        return this;
+    }
+
+    /**
      * Sets how the host names of nodes are resolved. The default is
      * {@link InetAddress#getAllByName}, which uses the JVM's DNS cache.
      *
@@ -361,7 +375,7 @@ public final class LockdClientBuilder {
         }
         EndpointList nodes = endpoints == null ? EndpointList.from(environment) : endpoints;
         SecuritySettings settings = new SecuritySettings(
-                tls, sslContext, caFile, certFile, keyFile, serverName, credential, credentialFile);
+                tls, sslContext, caFile, certFile, keyFile, serverName, credential, credentialFile, insecure);
         Security security = new Security(settings, nodes.requiresTls(), environment);
         return new Config(nodes.endpoints(), ttl, disconnectGrace, timeout, prefer,
                 Identity.of(identity, program, environment), security, resolver, tracer, sessionListener);

@@ -17,7 +17,7 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 /** The clients in this JVM that use one address of a test node. */
 final class ClientGroup implements AutoCloseable {
     private static final SecuritySettings PLAINTEXT =
-            new SecuritySettings(false, null, null, null, null, null, null, null);
+            new SecuritySettings(false, null, null, null, null, null, null, null, null);
 
     final Endpoint endpoint;
 

@@ -142,6 +142,7 @@ public final class Driver {
         request.ifText("identity", builder::identity);
         request.ifText("program", builder::program);
         request.ifText("credential", builder::credential);
+        request.ifText("insecure", text -> builder.insecure(Boolean.parseBoolean(text)));
         request.ifText("prefer", text -> builder.prefer(NodePreference.valueOf(text.toUpperCase(Locale.ROOT))));
         request.ifText("ca_file", file -> builder.caFile(Path.of(file)));
         request.ifText("cert_file", file -> builder.certFile(Path.of(file)));

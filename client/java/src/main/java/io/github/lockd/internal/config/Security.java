@@ -4,6 +4,8 @@ package io.github.lockd.internal.config;
 public final class Security {
     private final TlsSource tls; // null if TLS is off
     private final Reloadable<byte[]> credential;
+    private final boolean isLoopbackOnly;
+    private final boolean hasCertificate;
     private volatile Secrets current;
 
     /**
@@ -16,6 +18,9 @@ public final class Security {
         TlsSettings tlsSettings = TlsSettings.resolve(settings, requiresTls, environment);
         tls = tlsSettings == null ? null : new TlsSource(tlsSettings);
         credential = Credentials.from(settings, environment);
+        boolean isInsecure = settings.insecure() == null ? environment.isTrue("LOCKD_INSECURE") : settings.insecure();
+        isLoopbackOnly = tls == null && credential.get() != null && !isInsecure;
+        hasCertificate = tlsSettings != null && tlsSettings.certificate() != null;
         current = snapshot();
     }
 
@@ -48,6 +53,20 @@ public final class Security {
     /** Returns why the client certificate is not valid now, or "". It never blocks. */
     public String certificateProblem() {
         return tls == null ? "" : tls.certificateProblem();
+    }
+
+    /** Returns whether the credential would cross a network in plaintext beyond loopback. */
+    public boolean isLoopbackOnly() {
+        return isLoopbackOnly;
+    }
+
+    /** Names the setting whose absence may have made a node end the handshake, or returns "". */
+    public String rejectionHint() {
+        if (tls == null) {
+            return "; if it requires TLS, set caFile or LOCKD_CACERT";
+        }
+        return hasCertificate ? ""
+                : "; if it requires a client certificate, set certFile and keyFile, or LOCKD_CERT and LOCKD_KEY";
     }
 
     private Secrets snapshot() {

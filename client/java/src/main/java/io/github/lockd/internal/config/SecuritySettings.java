@@ -12,7 +12,8 @@ public record SecuritySettings(
         Path keyFile,
         String serverName,
         String credential,
-        Path credentialFile) {
+        Path credentialFile,
+        Boolean insecure) {
 
     /** Omits the components, because the credential is a secret. */
     @Override

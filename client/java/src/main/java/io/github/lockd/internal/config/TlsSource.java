@@ -81,7 +81,8 @@ final class TlsSource {
 
     private static Reloadable<NodeTrustManager> readTrust(SettingFile ca) {
         if (ca == null) {
-            return Reloadable.constant(NodeTrustManager.create(null, "the JVM's trust store"));
+            String source = "the JVM's trust store, because neither caFile nor LOCKD_CACERT is set";
+            return Reloadable.constant(NodeTrustManager.create(null, source));
         }
         return new Reloadable<>(List.of(ca), contents -> {
             List<X509Certificate> authorities = new Pem(ca, contents[0]).certificates();

@@ -14,6 +14,7 @@ import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.SocketException;
 import java.net.UnknownHostException;
+import java.security.cert.CertificateException;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
@@ -30,6 +31,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import javax.net.ssl.SSLException;
 
 /** Makes one attempt to connect to an endpoint. Its methods block, and any thread may call them. */
 final class Connector {
@@ -60,6 +62,9 @@ final class Connector {
     Greeted connect(Endpoint endpoint, Cluster.Id expected, boolean sessionless)
             throws IOException, InterruptedException {
         List<InetAddress> addresses = new ArrayList<>(resolve(endpoint));
+        if (config.security().isLoopbackOnly()) {
+            requireLoopback(endpoint, addresses);
+        }
         Collections.shuffle(addresses);
         Secrets current = config.security().hasFiles() ? get(secrets, "read the files") : config.security().current();
         byte[] hello = Request.helloFrame(expected.cluster(), expected.incarnation(), agent(), current.credential(),
@@ -73,6 +78,20 @@ final class Connector {
                 throw new IOException("the credential has changed", refusal); // unlike a refusal, this is retried
             }
             throw refusal;
+        }
+    }
+
+    /**
+     * Removes the addresses beyond loopback, and throws if none remains. The failure is permanent
+     * only for a configured endpoint. A client that reaches the cluster through a local proxy also
+     * learns the nodes' own addresses, and must outlast a restart of that proxy.
+     */
+    private void requireLoopback(Endpoint endpoint, List<InetAddress> addresses) throws IOException {
+        addresses.removeIf(ip -> !ip.isLoopbackAddress() && !ip.isAnyLocalAddress());
+        if (addresses.isEmpty()) {
+            String text = "a credential is not sent beyond loopback without TLS; configure TLS (LOCKD_CACERT or"
+                    + " caFile), or set LOCKD_INSECURE=true to allow plaintext";
+            throw config.endpoints().contains(endpoint) ? new Refusal(Codes.INVALID, text) : new IOException(text);
         }
     }
 
@@ -110,7 +129,7 @@ final class Connector {
         }
     }
 
-    private static Greeted greet(Connection connection, Endpoint endpoint, Secrets secrets, byte[] hello)
+    private Greeted greet(Connection connection, Endpoint endpoint, Secrets secrets, byte[] hello)
             throws IOException, InterruptedException {
         try {
             if (secrets.usesTls()) {
@@ -123,11 +142,12 @@ final class Connector {
                 return new Greeted(connection, welcome, Clock.now() - start);
             }
             throw response instanceof Message.Goodbye goodbye
-                    ? new Refusal(goodbye) : new MalformedException("expected Welcome");
+                    ? new Refusal(goodbye.code(), goodbye.text()) : new MalformedException("expected Welcome");
         } catch (IOException | InterruptedException | RuntimeException e) {
             connection.close();
-            if (!secrets.usesTls() && (e instanceof EOFException || e instanceof SocketException)) {
-                throw new IOException(e.getMessage() + "; if it requires TLS, set caFile or LOCKD_CACERT", e);
+            boolean isAlert = e instanceof SSLException && !(e.getCause() instanceof CertificateException);
+            if (isAlert || e instanceof EOFException || e instanceof SocketException) {
+                throw new IOException(e.getMessage() + config.security().rejectionHint(), e);
             }
             throw e;
         }
@@ -156,15 +176,15 @@ final class Connector {
         return "lockd-java/" + Objects.toString(Connector.class.getPackage().getImplementationVersion(), "dev");
     }
 
-    /** Reports that a node responded to Hello with Goodbye. */
+    /** Reports that a node responded to Hello with Goodbye, or that Hello must not be sent. */
     static final class Refusal extends IOException {
         private static final long serialVersionUID = 1L;
 
         private final int code;
 
-        Refusal(Message.Goodbye goodbye) {
-            super(goodbye.text());
-            code = goodbye.code();
+        Refusal(int code, String text) {
+            super(text);
+            this.code = code;
         }
 
         int code() {

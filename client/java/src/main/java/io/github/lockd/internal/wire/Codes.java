@@ -17,6 +17,7 @@ public final class Codes {
     public static final int GONE = 9;
     public static final int ALREADY_HELD = 10;
     public static final int SESSION_UNKNOWN = 12;
+    public static final int INVALID = 15;
     public static final int EMBARGO = 16;
     public static final int DEADLOCK = 22;
     public static final int SKIPPED = 27;
@@ -69,7 +70,7 @@ public final class Codes {
         return switch (code) {
             case ALREADY_HELD -> new Meaning(ErrorCode.ALREADY_HELD, "already held");
             case 11 -> new Meaning(ErrorCode.WRONG_KIND, "in use as another kind of lock");
-            case 15, 100, 102 -> new Meaning(ErrorCode.INVALID, "invalid request");
+            case INVALID, 100, 102 -> new Meaning(ErrorCode.INVALID, "invalid request");
             case EMBARGO -> new Meaning(ErrorCode.EMBARGO, "the cluster was restored and grants no locks yet");
             case 17 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the session has too many holds");
             case 18 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the session has too many waits");

@@ -64,7 +64,7 @@ class ChildJvmTest {
 
         public static void main(String[] args) throws IOException, InterruptedException {
             Path file = Files.writeString(Path.of("credential"), "secret");
-            SecuritySettings settings = new SecuritySettings(null, null, null, null, null, null, null, file);
+            SecuritySettings settings = new SecuritySettings(null, null, null, null, null, null, null, file, null);
             Security security = new Security(settings, false, Environment.system());
             for (int i = 0; i < 2; i++) {
                 Files.delete(file);

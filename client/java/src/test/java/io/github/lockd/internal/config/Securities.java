@@ -16,11 +16,11 @@ final class Securities {
     }
 
     static Security withFiles(Path ca, Path certificate, Path key) {
-        return of(new SecuritySettings(null, null, ca, certificate, key, null, null, null));
+        return of(new SecuritySettings(null, null, ca, certificate, key, null, null, null, null));
     }
 
     static Security withCredentialFile(Path file) {
-        return of(new SecuritySettings(null, null, null, null, null, null, null, file));
+        return of(new SecuritySettings(null, null, null, null, null, null, null, file, null));
     }
 
     /** Asserts that an action is rejected with all the given phrases, and returns the message. */
