@@ -98,6 +98,7 @@ func (n *Node) startServer() error {
 		Memory: true, TokenFloor: firstToken, Logger: n.log.With("source", "node"),
 		Listen: n.network.listen, Dial: n.network.hosts.Host(nodeHost).Dial,
 		ListenClient: clientAddress, AdvertiseClient: n.endpoint, ListenHTTP: lockd.Off,
+		Insecure: true, // the addresses look remote, but the network is in memory
 		// On any other host, the node would first wait for an existing cluster to contact it.
 		ListenRaft: "127.0.0.1:2", AdvertiseRaft: "127.0.0.1:2",
 		// A single node needs no heartbeats, and each one costs real time in a bubble.
