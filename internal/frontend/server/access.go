@@ -103,7 +103,7 @@ func (c *client) checkAccess(m wire.Message, firstName string) *result {
 	names := requestNames(m, firstName)
 	if perm.scope == anyLock || len(names) == 0 {
 		if !identity.AllowsAny(perm.verb) {
-			return accessDenied(identity, perm.verb, "")
+			return c.withRemedy(accessDenied(identity, perm.verb, ""))
 		}
 		names = nil
 	}
@@ -117,7 +117,7 @@ func (c *client) checkAccess(m wire.Message, firstName string) *result {
 			ok = exempt(c.server, identity, m, name)
 		}
 		if !ok {
-			return accessDenied(identity, perm.verb, name)
+			return c.withRemedy(accessDenied(identity, perm.verb, name))
 		}
 	}
 	if open, ok := m.(*wire.Open); ok && open.Session != open.Session.Private() {
@@ -135,6 +135,16 @@ func accessDenied(identity *access.Identity, verb access.Verb, name string) *res
 		code = wire.Unauthenticated
 	}
 	return rejection(code, 0, identity.DenialMessage(verb, name))
+}
+
+// withRemedy adds the client's settings to a denial if the client has not tried to authenticate.
+// They do not apply to the callers of the HTTP API.
+func (c *client) withRemedy(denial *result) *result {
+	_, isHTTP := c.NetConn().(*inProcessConn)
+	if c.auth.Credential == nil && len(c.auth.Names) == 0 && !isHTTP {
+		denial.text += " (to authenticate, set LOCKD_CERT and LOCKD_KEY, or LOCKD_CREDENTIAL_FILE)"
+	}
+	return denial
 }
 
 // AccessChanged must be called when Options.Access starts to return new rules. The rules apply to

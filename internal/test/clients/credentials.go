@@ -49,6 +49,12 @@ func credentials(fx *fixture) {
 		resp = d.next(d.send(lock("billing/a")), "")
 	}
 	checkEqual(fx, "error with a wrong credential", resp.Error, "unauthenticated")
+
+	d = fx.startDriver()
+	d.call(d.connectRequest(longTTL))
+	resp = d.next(d.send(lock("billing/a")), "")
+	checkEqual(fx, "error without a credential", resp.Error, "unauthenticated")
+	fx.checkContains(resp.Message, "LOCKD_CERT", "LOCKD_CREDENTIAL_FILE")
 }
 
 func renewedCredential(fx *fixture) {
