@@ -14,7 +14,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -22,12 +21,11 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
 	version := flag.Int("release", 1, "version number of this worker; a higher version takes over from a lower one")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), *version, os.Stdout); err != nil {
+	if err := run(ctx, *version, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "handover:", err)
 		os.Exit(1)
 	}
@@ -37,8 +35,13 @@ func main() {
 const handoverTimeout = time.Minute
 
 // run works until a higher version takes over or ctx is canceled.
-func run(ctx context.Context, endpoints []string, version int, out io.Writer) error {
-	c, err := client.New(client.Config{Endpoints: endpoints, Identity: fmt.Sprint("release ", version)})
+func run(ctx context.Context, version int, out io.Writer) error {
+	config, err := client.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	config.Identity = fmt.Sprint("release ", version)
+	c, err := client.New(config)
 	if err != nil {
 		return err
 	}

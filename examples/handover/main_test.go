@@ -22,6 +22,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 func TestHandOver(t *testing.T) {
 	tier.System(t)
 	cluster := testcluster.Start(t, 1)
+	t.Setenv("LOCKD_ENDPOINTS", strings.Join(cluster.Endpoints(), ","))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	output, done := make(lineWriter, 10), make(chan error, 2)
@@ -33,7 +34,7 @@ func TestHandOver(t *testing.T) {
 	}
 	for release := range 2 {
 		go func() {
-			if err := run(ctx, cluster.Endpoints(), 1+release, output); err != nil {
+			if err := run(ctx, 1+release, output); err != nil {
 				err = fmt.Errorf("release %d: %w", 1+release, err)
 				done <- err
 				return

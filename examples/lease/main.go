@@ -1,14 +1,14 @@
 // Lease passes a lock from one process to another. The first process acquires a lease, prints its
 // reference and exits. A later process uses the reference to take the lease over.
 //
-//	go run ./examples/lease -endpoints 127.0.0.1:7400 begin > lease.txt
-//	go run ./examples/lease -endpoints 127.0.0.1:7400 finish "$(cat lease.txt)"
+//	export LOCKD_ENDPOINTS=127.0.0.1:7400
+//	go run ./examples/lease begin > lease.txt
+//	go run ./examples/lease finish "$(cat lease.txt)"
 package main
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -21,18 +21,16 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
-	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), flag.Args(), os.Stdout); err != nil {
+	if err := run(ctx, os.Args[1:], os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "lease:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, endpoints, args []string, out io.Writer) error {
-	c, err := client.New(client.Config{Endpoints: endpoints})
+func run(ctx context.Context, args []string, out io.Writer) error {
+	c, err := client.NewFromEnv()
 	if err != nil {
 		return err
 	}

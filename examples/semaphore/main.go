@@ -1,17 +1,15 @@
 // Semaphore limits a shared resource, such as a pool of licenses, to three processes at a time.
 //
-//	go run ./examples/semaphore -endpoints 127.0.0.1:7400
+//	LOCKD_ENDPOINTS=127.0.0.1:7400 go run ./examples/semaphore
 package main
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -19,11 +17,9 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
-	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), os.Stdout, render); err != nil {
+	if err := run(ctx, os.Stdout, render); err != nil {
 		fmt.Fprintln(os.Stderr, "semaphore:", err)
 		os.Exit(1)
 	}
@@ -31,8 +27,8 @@ func main() {
 
 // run acquires one of three slots and calls work. It fails if no slot becomes free within 30
 // seconds.
-func run(ctx context.Context, endpoints []string, out io.Writer, work func(context.Context) error) error {
-	c, err := client.New(client.Config{Endpoints: endpoints})
+func run(ctx context.Context, out io.Writer, work func(context.Context) error) error {
+	c, err := client.NewFromEnv()
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"strings"
 	"sync"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 func TestSemaphore(t *testing.T) {
 	tier.System(t)
 	cluster := testcluster.Start(t, 3)
+	t.Setenv("LOCKD_ENDPOINTS", strings.Join(cluster.Endpoints(), ","))
 	var (
 		mu                sync.Mutex
 		active, maxActive int
@@ -45,7 +47,7 @@ func TestSemaphore(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 6 {
 		wg.Go(func() {
-			if err := run(t.Context(), cluster.Endpoints(), io.Discard, work); err != nil {
+			if err := run(t.Context(), io.Discard, work); err != nil {
 				t.Error(err)
 			}
 		})

@@ -1,7 +1,7 @@
 // Watch maintains a table of running jobs and their workers without polling. It receives the
 // current state first, and then every change.
 //
-//	go run ./examples/watch -endpoints 127.0.0.1:7400 -prefix jobs/
+//	LOCKD_ENDPOINTS=127.0.0.1:7400 go run ./examples/watch -prefix jobs/
 package main
 
 import (
@@ -11,19 +11,17 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"github.com/lockd/lockd/client/go"
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
 	prefix := flag.String("prefix", "jobs/", "prefix of the lock names to watch")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), *prefix, os.Stdout); err != nil {
+	if err := run(ctx, *prefix, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "watch:", err)
 		os.Exit(1)
 	}
@@ -31,8 +29,8 @@ func main() {
 
 // run prints each job that starts or finishes, and the number of running jobs, until ctx is
 // canceled.
-func run(ctx context.Context, endpoints []string, prefix string, out io.Writer) error {
-	c, err := client.New(client.Config{Endpoints: endpoints})
+func run(ctx context.Context, prefix string, out io.Writer) error {
+	c, err := client.NewFromEnv()
 	if err != nil {
 		return err
 	}

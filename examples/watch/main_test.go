@@ -22,6 +22,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 func TestWatch(t *testing.T) {
 	tier.System(t)
 	cluster := testcluster.Start(t, 1)
+	t.Setenv("LOCKD_ENDPOINTS", strings.Join(cluster.Endpoints(), ","))
 	c, err := client.New(client.Config{Endpoints: cluster.Endpoints(), Identity: "w"})
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +33,7 @@ func TestWatch(t *testing.T) {
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	output, done := make(lineWriter, 10), make(chan error, 1)
-	go func() { done <- run(ctx, cluster.Endpoints(), "jobs/", output) }()
+	go func() { done <- run(ctx, "jobs/", output) }()
 	expect := func(want string) {
 		t.Helper()
 		if got := <-output; got != want {
