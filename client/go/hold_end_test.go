@@ -108,6 +108,12 @@ func TestWithLockReportsClose(t *testing.T) {
 	})
 }
 
+// hasEnded reports whether a lease handle has ended, as opposed to awaiting its first renewal.
+func hasEnded(l *client.Lease) bool {
+	err := l.Err()
+	return err != nil && !errors.Is(err, client.ErrInvalid)
+}
+
 func TestLeaseHandlesEndBeforeRequestIsSent(t *testing.T) {
 	for name, end := range map[string]func(context.Context, *client.Lease) error{
 		"release":   func(ctx context.Context, l *client.Lease) error { return l.Release(ctx) },
@@ -117,12 +123,13 @@ func TestLeaseHandlesEndBeforeRequestIsSent(t *testing.T) {
 			c, p := env.newProxiedClient("a")
 			lease := mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "x", time.Hour))
 			other := c.Lease(lease.Ref())
+			must(t, other.Renew(t.Context(), time.Hour))
 			sent := 0
 			p.withMutex(func() {
 				p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 					if m.Type() == wire.TypeReleaseLease || m.Type() == wire.TypeTakeLease {
 						sent++
-						if lease.Err() == nil || other.Err() == nil || c.Lease(lease.Ref()).Err() == nil {
+						if !hasEnded(lease) || !hasEnded(other) || !hasEnded(c.Lease(lease.Ref())) {
 							t.Errorf("%s: a handle is valid while the request is in flight", name)
 						}
 					}
@@ -150,7 +157,7 @@ func TestLeaseStaysEndedWhileTakeOverIsPending(t *testing.T) {
 		if _, err := old.TakeOver(ctx, time.Minute); !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("takeover without a response: got %v, want DeadlineExceeded", err)
 		}
-		if c.Lease(old.Ref()).Err() == nil || old.Err() == nil {
+		if !hasEnded(c.Lease(old.Ref())) || !hasEnded(old) {
 			t.Error("a handle to the old lease is still valid, want all handles ended")
 		}
 		p.withMutex(func() { p.onResponse = nil })

@@ -63,9 +63,9 @@ const (
 // Lease returns a handle to an existing lease, such as one acquired by another process or before a
 // restart. It does not contact the cluster.
 //
-// The handle has no validity deadline until the first successful [Lease.Renew]. Until then,
-// [Lease.Err] returns nil and [Lease.Context] is not canceled, even if the lease has expired and
-// the lock has another holder. Renew the lease before you work under it.
+// The lease may have expired, so the handle is not valid until the first successful [Lease.Renew].
+// Until then, [Lease.Err] returns an error that matches [ErrInvalid], and [Lease.Context] returns a
+// canceled context. The other methods need no renewal.
 //
 // The handle has already ended if this client has sent a release or takeover of the lease that can
 // still take effect. A renewal does not revive it, because that request could arrive afterward.
@@ -77,7 +77,7 @@ func (c *Client) newLease(parent context.Context, ref LeaseRef, previous Previou
 	l := &Lease{c: c, ref: ref, names: []string{ref.Name}, previous: previous, slot: -1}
 	l.floor.Store(floor)
 	ctx, cancel := context.WithCancelCause(holdInfo{token: ref.Token, lease: l}.attach(parent))
-	l.ctx, l.cancel = &holdContext{Context: ctx, hold: l}, cancel
+	l.ctx, l.cancel = &holdContext{Context: ctx, hold: errFunc(l.endCause)}, cancel
 	c.leases.add(l)
 	return l
 }
@@ -107,12 +107,17 @@ func (l *Lease) Slot() int { return l.slot }
 // cause matches [ErrLockLost] or [ErrReleased]. The context carries the values of the context that
 // was used to acquire the lease.
 //
-// For a handle created by [Client.Lease], this holds only after the first successful [Lease.Renew].
-// Before that, the context can outlive the lease. If another client releases the lease or takes it
+// For a handle created by [Client.Lease], call Context after the first successful [Lease.Renew].
+// An earlier call returns a canceled context. If another client releases the lease or takes it
 // over, the context may end only at the next renewal or the validity deadline.
 func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.isUnconfirmedLocked() {
+		ctx, cancel := context.WithCancelCause(l.ctx.Context)
+		cancel(errUnconfirmedLease)
+		return ctx
+	}
 	l.contextUsed = true
 	l.startTimerLocked()
 	return l.ctx
@@ -141,9 +146,26 @@ func (l *Lease) deadline() time.Duration {
 	return l.until
 }
 
-// Err returns nil if the lease is still valid or its deadline is unknown. Otherwise it returns the
-// reason the lease ended. It reads the clock on every call.
+// Err returns nil if the lease is valid. Otherwise it returns the reason the lease ended, or that a
+// handle from [Client.Lease] has not been renewed yet. It reads the clock on every call.
 func (l *Lease) Err() error {
+	l.mu.Lock()
+	isUnconfirmed := l.isUnconfirmedLocked()
+	l.mu.Unlock()
+	if isUnconfirmed {
+		return errUnconfirmedLease
+	}
+	return l.endCause()
+}
+
+var errUnconfirmedLease = newSubError(ErrInvalid, "the lease may have expired; call Renew before you work under it")
+
+// isUnconfirmedLocked reports whether the handle has neither a deadline nor a known end. The caller
+// must hold l.mu.
+func (l *Lease) isUnconfirmedLocked() bool { return !l.ended && l.until == 0 }
+
+// endCause returns the reason the lease ended, or nil if it is not known to have ended.
+func (l *Lease) endCause() error {
 	l.mu.Lock()
 	if !l.ended && l.until != 0 && l.c.clock.Now() >= l.until {
 		l.endLocked(errLeaseExpired)
@@ -243,7 +265,7 @@ func (l *Lease) nextCheckLocked() time.Duration {
 
 // checkExpiry ends the lease if it has expired, and otherwise schedules the next check.
 func (l *Lease) checkExpiry() {
-	if l.Err() != nil {
+	if l.endCause() != nil {
 		return
 	}
 	l.mu.Lock()
@@ -311,7 +333,7 @@ func (l *Lease) learnFloor(ctx context.Context) error {
 func (l *Lease) SetValue(ctx context.Context, value []byte) error {
 	m := wire.SetValue{Name: l.ref.Name, Token: l.ref.Token, Lease: wire.ID(l.ref.ID), Value: value}
 	for {
-		err := l.c.Session().setValue(ctx, m, l.Err())
+		err := l.c.Session().setValue(ctx, m, l.endCause())
 		if errors.Is(err, ErrNotHeld) {
 			l.markLost()
 		}

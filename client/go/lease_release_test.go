@@ -119,17 +119,17 @@ func TestDelayedRequestOutlivesItsHandle(t *testing.T) {
 				time.Sleep(wait)
 				runtime.GC()
 				l := c.Lease(ref)
-				atCreation := l.Err()
+				endedAtCreation := hasEnded(l)
 				if err := l.Renew(t.Context(), time.Hour); !errors.Is(err, client.ErrNotHeld) {
 					t.Errorf("%s: Renew returned %v after %v, want ErrNotHeld", name, err, wait)
 				}
-				if atCreation == nil || l.Err() == nil || l.ValidUntil().After(time.Now()) {
+				if !endedAtCreation || !hasEnded(l) || l.ValidUntil().After(time.Now()) {
 					t.Errorf("%s: a new handle is valid after %v", name, wait)
 				}
 			}
 			p.withMutex(func() { p.onRequest = nil })
 			must(t, c.Lease(ref).Release(t.Context()))
-			if l := c.Lease(ref); l.Err() != nil {
+			if hasEnded(c.Lease(ref)) {
 				t.Errorf("%s: the client remembers a request that can no longer take effect", name)
 			}
 		})

@@ -35,11 +35,14 @@ func TestLease(t *testing.T) {
 			t.Errorf("parsed reference = %v, want %v", ref, l.Ref())
 		}
 		other := b.Lease(ref)
-		if !other.ValidUntil().IsZero() || other.Err() != nil {
-			t.Errorf("new handle: ValidUntil() = %v, Err() = %v, want zero and nil", other.ValidUntil(), other.Err())
+		if !other.ValidUntil().IsZero() {
+			t.Errorf("new handle: ValidUntil() = %v, want zero", other.ValidUntil())
 		}
+		wantMatch(t, other.Err(), client.ErrInvalid) // the lease may have expired
+		wantMatch(t, context.Cause(other.Context()), client.ErrInvalid)
 		time.Sleep(10 * time.Second)
 		must(t, other.Renew(ctx, time.Minute))
+		must(t, errors.Join(other.Err(), other.Context().Err()))
 		if remaining := time.Until(other.ValidUntil()); remaining < 57*time.Second || remaining > time.Minute {
 			t.Errorf("renewed lease is valid for %v, want 57s to 1m", remaining)
 		}

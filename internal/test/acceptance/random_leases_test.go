@@ -225,7 +225,8 @@ func (a *actor) takeOffer(ctx context.Context) {
 	l := a.client.Lease(o.ref)
 	switch a.rand.IntN(4) {
 	case 0:
-		a.oracle.allowReport(l.Token(), report{isLost: l.Err() != nil})
+		isUnrenewed := errors.Is(l.Err(), client.ErrInvalid) // any other error means that it has ended
+		a.oracle.allowReport(l.Token(), report{isLost: !isUnrenewed})
 		a.release(ctx, o.request, l.Release)
 	case 1:
 		if a.renew(ctx, o.request, l) {
