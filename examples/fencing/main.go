@@ -1,5 +1,5 @@
 // Fencing shows how fencing tokens protect a resource. A holder pauses, loses its lock to another
-// client, and then tries to write. The store rejects the write because it has seen a newer token.
+// client, and then tries to write. The store rejects the write because its token is stale.
 //
 //	go run ./examples/fencing -endpoints 127.0.0.1:7400
 package main
@@ -31,9 +31,8 @@ func main() {
 	}
 }
 
-// Store is a resource that checks fencing tokens. Each write carries a floor, which is the lowest
-// token that is still valid. The store records the highest floor for each key and rejects tokens
-// below it.
+// Store is a resource that checks fencing tokens. Each key has the name of the lock that protects
+// it.
 type Store struct {
 	gate guard.Gate
 
@@ -42,10 +41,10 @@ type Store struct {
 }
 
 // Put stores a value, unless the token is stale.
-func (s *Store) Put(key, value string, floor, token uint64) error {
+func (s *Store) Put(ctx context.Context, key, value string, floor, token uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.gate.Admit(key, floor, token); err != nil {
+	if err := s.gate.Admit(ctx, key, floor, token); err != nil {
 		return err
 	}
 	if s.data == nil {
@@ -63,7 +62,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 		return err
 	}
 	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
-	store := &Store{}
+	store := &Store{gate: guard.Gate{Valid: c.ValidTokens}}
 
 	first, err := c.Lock(ctx, "ledger")
 	if err != nil {
@@ -71,7 +70,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	}
 	defer func() { _ = first.Unlock(ctx) }()
 	fmt.Fprintf(out, "first holder: token %d, write: %v\n",
-		first.Token(), store.Put("ledger", "first", first.Floor(), first.Token()))
+		first.Token(), store.Put(ctx, "ledger", "first", first.Floor(), first.Token()))
 
 	if err := c.Break(ctx, "ledger", first.Token(), client.BreakOptions{Now: true}); err != nil { // as an expiry
 		return err
@@ -82,9 +81,9 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	}
 	defer func() { _ = second.Unlock(ctx) }()
 	fmt.Fprintf(out, "second holder: token %d, write: %v\n",
-		second.Token(), store.Put("ledger", "second", second.Floor(), second.Token()))
+		second.Token(), store.Put(ctx, "ledger", "second", second.Floor(), second.Token()))
 
-	lateErr := store.Put("ledger", "too late", first.Floor(), first.Token())
+	lateErr := store.Put(ctx, "ledger", "too late", first.Floor(), first.Token())
 	fmt.Fprintf(out, "first holder again: %v\n", lateErr)
 	if !errors.Is(lateErr, guard.ErrStale) {
 		return errors.New("store accepted a write with a stale token")

@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"strings"
+	"sync"
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
@@ -29,7 +31,7 @@ func TestMain(m *testing.M) {
 	java.Remove()
 }
 
-func startGoService(t *testing.T) string {
+func startGoService(t *testing.T, c *client.Client) string {
 	var value []byte // no mutex: the middleware must serialize access
 	accounts := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
@@ -38,21 +40,25 @@ func startGoService(t *testing.T) string {
 		_, _ = w.Write(value)
 	})
 	mux := http.NewServeMux()
-	var gate guard.Gate
-	accountID := func(r *http.Request) string { return r.PathValue("id") }
-	mux.Handle("/accounts/{id}", gate.SerialMiddleware(accountID, accounts))
+	gate := guard.Gate{Valid: c.ValidTokens}
+	lockName := func(r *http.Request) string { return "accounts/" + r.PathValue("id") }
+	mux.Handle("/accounts/{id}", gate.SerialMiddleware(lockName, accounts))
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL + "/accounts/7"
 }
 
-func TestGoService(t *testing.T) { testService(t, startGoService(t)) }
+func TestGoService(t *testing.T) {
+	t.Parallel()
+	c, _ := startCluster(t)
+	testService(t, c, startGoService(t, c))
+}
 
 func TestPythonServices(t *testing.T) {
 	t.Parallel()
 	for _, protocol := range []string{"wsgi", "asgi"} {
 		t.Run(protocol, func(t *testing.T) {
-			testService(t, startService(t, pythonExample(t, "Gate()."+protocol)+" "+protocol))
+			testServiceCommand(t, pythonExample(t, "Gate(client)."+protocol)+" "+protocol)
 		})
 	}
 }
@@ -61,14 +67,14 @@ func TestNodeServices(t *testing.T) {
 	t.Parallel()
 	project := nodeproject.New(t, "express")
 	for name, text := range map[string]string{"express": "app.all(", "http": "createServer("} {
-		t.Run(name, func(t *testing.T) { testService(t, startService(t, nodeExample(t, project, text))) })
+		t.Run(name, func(t *testing.T) { testServiceCommand(t, nodeExample(t, project, text)) })
 	}
 }
 
 func TestJavaServices(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"httpserver", "servlet"} {
-		t.Run(name, func(t *testing.T) { testService(t, startService(t, javaExample(t, name))) })
+		t.Run(name, func(t *testing.T) { testServiceCommand(t, javaExample(t, name)) })
 	}
 }
 
@@ -98,7 +104,14 @@ func get(t *testing.T, url string, floor, token any) string {
 	return "OK"
 }
 
-func testService(t *testing.T, url string) {
+func testServiceCommand(t *testing.T, command string) {
+	c, env := startCluster(t)
+	testService(t, c, startService(t, command, env))
+}
+
+// testService checks a gate that has not received any request.
+func testService(t *testing.T, c *client.Client, url string) {
+	testHeaders(t, c, url)
 	call := func(method, token string, body []byte) ([]byte, error) {
 		request, err := http.NewRequestWithContext(t.Context(), method, url, bytes.NewReader(body))
 		if err != nil {
@@ -107,30 +120,12 @@ func testService(t *testing.T, url string) {
 		request.Header.Set(guard.TokenHeader, token)
 		return fetch(request)
 	}
-	stale := guard.ErrStale.Error()
-	for _, step := range []struct{ floor, token, want string }{
-		{"", "", "status 428"},
-		{"", "-1", "status 400"},
-		{"", "+1", "status 400"},
-		{"", "1e3", "status 400"},
-		{"", "1_0", "status 400"},
-		{"", "²", "status 400"},
-		{"", "18446744073709551616", "status 400"},
-		{"x", "5", "status 400"},
-		{"6", "5", "status 400"},
-		{"5", "7", "OK"}, // readers with the same floor do not exclude each other
-		{"5", "006", "OK"},
-		{"4", "4", stale},
-		{"0", "8", "OK"}, // a floor of 0 stands for the token
-		{"5", "7", stale},
-		{"1", "8", "OK"}, // the floor never decreases
-		{"5", "7", stale},
-	} {
-		if got := get(t, url, step.floor, step.token); got != step.want {
-			t.Errorf("floor %q, token %q: got %s, want %s", step.floor, step.token, got, step.want)
+	grant := grants(t, c)
+	testHolders(t, func(number uint64, change func([]byte) []byte) error {
+		token, err := grant(number)
+		if err != nil {
+			return err
 		}
-	}
-	testHolders(t, func(token uint64, change func([]byte) []byte) error {
 		text := strconv.FormatUint(token, 10)
 		data, err := call(http.MethodGet, text, nil)
 		if err == nil {
@@ -138,10 +133,83 @@ func testService(t *testing.T, url string) {
 		}
 		return err
 	})
-	// A float64 cannot distinguish these tokens.
-	if first, second := get(t, url, "", 1<<60+1), get(t, url, "", 1<<60); first != "OK" || second != stale {
-		t.Errorf("tokens above 2^53: got %s and %s, want OK and %s", first, second, stale)
+}
+
+// grants returns a function that translates the tokens of testHolders into real ones. A new highest
+// number takes over the lock, and a lower number receives the token of an earlier holder.
+func grants(t *testing.T, c *client.Client) func(number uint64) (uint64, error) {
+	var mu sync.Mutex
+	var highest, previous uint64
+	var holder *client.Lock
+	t.Cleanup(func() {
+		if holder != nil {
+			check.OK(t, holder.Unlock(context.WithoutCancel(t.Context())))
+		}
+	})
+	return func(number uint64) (uint64, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if number < highest {
+			return previous, nil
+		}
+		if number == highest {
+			return holder.Token(), nil
+		}
+		if holder != nil {
+			previous = holder.Token()
+			if err := holder.Unlock(t.Context()); err != nil {
+				return 0, err
+			}
+		}
+		next, err := c.Lock(t.Context(), "accounts/7")
+		if err != nil {
+			return 0, err
+		}
+		highest, holder = number, next
+		return holder.Token(), nil
 	}
+}
+
+func testHeaders(t *testing.T, c *client.Client, url string) {
+	stale := guard.ErrStale.Error()
+	expect := func(url string, floor, token any, want string) {
+		t.Helper()
+		if got := get(t, url, floor, token); got != want {
+			t.Errorf("%s with floor %v and token %v: got %s, want %s", url, floor, token, got, want)
+		}
+	}
+	acquire := func(options ...client.Option) *client.Lock {
+		l, err := c.Lock(t.Context(), "accounts/7", options...)
+		check.OK(t, err)
+		return l
+	}
+	expect(url, "", "", "status 428")
+	for _, token := range []string{"-1", "+1", "1e3", "1_0", "²", "18446744073709551616"} {
+		expect(url, "", token, "status 400")
+	}
+	expect(url, "x", 5, "status 400")
+	expect(url, 6, 5, "status 400")
+	expect(url+strings.Repeat("7", 600), "", 5, "status 400") // too long for a lock name
+
+	earlier := acquire()
+	check.OK(t, earlier.Unlock(t.Context()))
+	first, second := acquire(client.Shared()), acquire(client.Shared())
+	// The first token arrives as after a restart. The others must not raise the fence.
+	for _, token := range []uint64{earlier.Token(), 0, 1 << 52, 1<<60 + 1, 1<<64 - 1} {
+		expect(url, "", token, stale)
+	}
+	expect(url, second.Floor(), second.Token(), "OK") // readers do not exclude each other
+	expect(url, first.Floor(), fmt.Sprint("00", first.Token()), "OK")
+	expect(url+"0", first.Floor(), first.Token(), stale) // another account
+	expect(url, 0, second.Token(), "OK")                 // a floor of 0 stands for the token
+	expect(url, 1, second.Token(), "OK")                 // the fence never decreases
+	expect(url, first.Floor(), first.Token(), stale)
+	check.OK(t, errors.Join(first.Unlock(t.Context()), second.Unlock(t.Context())))
+
+	writer := acquire()
+	expect(url, second.Floor(), second.Token(), stale) // as if another process had served the writer
+	expect(url, "", writer.Token(), "OK")
+	check.OK(t, writer.Unlock(t.Context()))
 }
 
 func fetch(request *http.Request) ([]byte, error) {
@@ -161,8 +229,8 @@ func fetch(request *http.Request) ([]byte, error) {
 
 func TestDelayedRequestIsRejected(t *testing.T) {
 	t.Parallel()
-	ctx, url := t.Context(), startGoService(t)
 	c, env := startCluster(t)
+	ctx, url := t.Context(), startGoService(t, c)
 	send := func(r *http.Request) error {
 		_, err := fetch(r)
 		return err

@@ -9,12 +9,12 @@
 //   - For a shared lock, reject every token below the highest floor seen. Each reader has its own
 //     token. Concurrent readers have a common floor, [client.Lock.Floor], which is higher than the
 //     token of every earlier writer. A writer's floor equals its token.
-//   - For a semaphore, the tokens do not show which holder lost its slot. Verify each new token
+//   - For a semaphore, the tokens do not show which holder lost its slot. Verify each token
 //     with the cluster.
 //
-// [Gate] implements the first two checks in memory, and [Holders] implements the third. Both
-// provide HTTP middleware. For exclusive locks, [WithFile] persists the highest token in a file,
-// and [Object] persists it in object storage.
+// [Gate] and [Holders] verify every token with the cluster, so they need no storage. Both provide
+// HTTP middleware, and a Gate also serializes the requests for each resource. For exclusive locks,
+// [WithFile] persists the highest token in a file, and [Object] persists it in object storage.
 //
 // Guard reads as well as writes. Until the resource has seen the new holder's token, the previous
 // holder can still modify data that the new holder has read.

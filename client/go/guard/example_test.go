@@ -1,6 +1,7 @@
 package guard_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -8,20 +9,22 @@ import (
 	"github.com/lockd/lockd/client/go/guard"
 )
 
+// validTokens stands for the ValidTokens method of a client. The token 42 holds every lock.
+func validTokens(context.Context, string, []uint64) ([]uint64, error) { return []uint64{42}, nil }
+
 func ExampleGate() {
-	var g guard.Gate
-	fmt.Println(g.Admit("report", 41, 41)) // the first holder, which is then paused
-	fmt.Println(g.Admit("report", 42, 42)) // the next holder
-	fmt.Println(g.Admit("report", 41, 41)) // the first holder resumes
+	ctx := context.Background()
+	g := guard.Gate{Valid: validTokens}
+	fmt.Println(g.Admit(ctx, "report", 42, 42)) // the current holder
+	fmt.Println(g.Admit(ctx, "report", 41, 41)) // the previous holder resumes after a pause
 	// Output:
 	// <nil>
-	// <nil>
-	// guard: stale token: 41 is below the fence of "report" (42)
+	// guard: stale token: 41 does not hold the lock "report"
 }
 
 func ExampleGate_SerialMiddleware() {
-	var g guard.Gate
-	resource := func(r *http.Request) string { return r.URL.Path }
+	g := guard.Gate{Valid: validTokens}
+	resource := func(r *http.Request) string { return r.URL.Path[1:] }
 	save := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
 	handler := g.SerialMiddleware(resource, http.HandlerFunc(save))
 

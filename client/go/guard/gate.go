@@ -15,15 +15,26 @@ func staleError(resource string, token, fence uint64) error {
 	return fmt.Errorf("%w: %d is below the fence of %q (%d)", ErrStale, token, resource, fence)
 }
 
-// A Gate protects resources under exclusive and shared locks. For each resource, it records the
-// highest floor that it has seen and rejects tokens below it. A floor is the lowest token that is
-// still valid; see the package documentation. For semaphores, use [Holders].
+// maxFences limits the memory of a Gate, which discards its fences when it has this many.
+const maxFences = 100_000
+
+var errNoCluster = errors.New("guard: Gate.Valid is nil: use guard.Gate{Valid: c.ValidTokens}, " +
+	"and give each resource the name of its lock")
+
+// A Gate protects resources under exclusive and shared locks. Each resource has the name of its
+// lock. For semaphores, use [Holders].
 //
-// A Gate keeps one number per resource in memory. If the check must survive a restart, store the
-// floor with the data instead.
+// A Gate verifies every token with the cluster, so it also rejects a stale token after a restart,
+// or if another process has served the next holder. It also rejects tokens below the highest floor
+// that it has seen, called the fence. The fence covers a response that arrives late, and an ended
+// lease that a restore of the cluster has brought back.
 //
-// The zero value is ready to use. A Gate is safe for concurrent use.
+// A Gate is safe for concurrent use.
 type Gate struct {
+	// Valid returns the subset of tokens that currently hold the lock. It is required, and is
+	// typically the ValidTokens method of a client.Client.
+	Valid func(ctx context.Context, lock string, tokens []uint64) ([]uint64, error)
+
 	mu     sync.Mutex
 	floors map[string]uint64
 	// busy has a channel for each resource that a call to Do is using. The channel is closed when
@@ -32,20 +43,28 @@ type Gate struct {
 }
 
 // Admit checks whether a request with the given token may access resource, and raises the
-// resource's floor if so. It returns an error that wraps [ErrStale] if the token is too old.
+// resource's fence if so. The error wraps [ErrStale] if the token is rejected, or the error from
+// Valid if the query fails.
 //
 // The floor argument is the result of Lock.Floor. If it is 0, Admit uses the token as the floor,
 // which is correct only for exclusive holds.
 //
 // An admitted operation must finish before an operation with a higher floor starts. Use [Gate.Do]
 // or the resource's own mutex to ensure that.
-func (g *Gate) Admit(resource string, floor, token uint64) error {
+func (g *Gate) Admit(ctx context.Context, resource string, floor, token uint64) error {
+	if g.Valid == nil {
+		return errNoCluster
+	}
+	lock := Holders{Lock: resource, Valid: g.Valid}
+	if err := lock.Admit(ctx, token); err != nil {
+		return err
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if highestFloor := g.floors[resource]; token < highestFloor {
 		return staleError(resource, token, highestFloor)
 	}
-	if g.floors == nil {
+	if g.floors == nil || len(g.floors) >= maxFences {
 		g.floors = make(map[string]uint64)
 	}
 	if floor == 0 {
@@ -69,7 +88,7 @@ func (g *Gate) Do(ctx context.Context, resource string, floor, token uint64, fn 
 	}
 	defer close(done)
 	defer g.release(resource)
-	if err := g.Admit(resource, floor, token); err != nil {
+	if err := g.Admit(ctx, resource, floor, token); err != nil {
 		return err
 	}
 	return fn()
@@ -96,7 +115,7 @@ func (g *Gate) release(resource string) {
 	delete(g.busy, resource)
 }
 
-// Forget discards the floor of a resource. Call it after the resource has been deleted.
+// Forget discards the fence of a resource.
 func (g *Gate) Forget(resource string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

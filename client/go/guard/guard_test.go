@@ -1,16 +1,55 @@
 package guard_test
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/lockd/lockd/client/go/guard"
 )
 
-func TestGate(t *testing.T) {
+// allValid confirms every token, as late responses can, so that only the fence rejects one.
+func allValid(_ context.Context, _ string, tokens []uint64) ([]uint64, error) { return tokens, nil }
+
+func TestGateRequiresCluster(t *testing.T) {
+	const remedy = "guard.Gate{Valid: c.ValidTokens}"
 	var g guard.Gate
+	if err := g.Admit(t.Context(), "a", 1, 1); !strings.Contains(fmt.Sprint(err), remedy) {
+		t.Errorf("Admit = %v, want an error with the remedy", err)
+	}
+	for i, wrap := range []func(func(*http.Request) string, http.Handler) http.Handler{
+		g.Middleware, g.SerialMiddleware,
+	} {
+		func() {
+			defer func() {
+				if got := fmt.Sprint(recover()); !strings.Contains(got, remedy) {
+					t.Errorf("middleware %d: got the panic %s, want the remedy", i, got)
+				}
+			}()
+			wrap(nil, nil)
+		}()
+	}
+}
+
+func TestGateLimitsItsFences(t *testing.T) {
+	g := guard.Gate{Valid: allValid}
+	for i := range 100_001 {
+		if err := g.Admit(t.Context(), strconv.Itoa(i), 2, 2); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := g.Admit(t.Context(), "0", 1, 1); err != nil {
+		t.Errorf("Admit = %v, want nil, because the first fence must be discarded", err)
+	}
+}
+
+func TestGate(t *testing.T) {
+	g := guard.Gate{Valid: allValid}
 	for i, step := range []struct {
 		resource     string
 		floor, token uint64
@@ -34,33 +73,33 @@ func TestGate(t *testing.T) {
 		{"lease", 0, 6, false},
 		{"lease", 0, 5, true},
 	} {
-		if err := g.Admit(step.resource, step.floor, step.token); errors.Is(err, guard.ErrStale) != step.stale ||
-			(err != nil) != step.stale {
+		err := g.Admit(t.Context(), step.resource, step.floor, step.token)
+		if errors.Is(err, guard.ErrStale) != step.stale || (err != nil) != step.stale {
 			t.Errorf("step %d: Admit(%q, %d, %d) = %v, want stale = %t", i, step.resource, step.floor, step.token, err,
 				step.stale)
 		}
 	}
 	g.Forget("a")
-	if err := g.Admit("a", 1, 1); err != nil {
+	if err := g.Admit(t.Context(), "a", 1, 1); err != nil {
 		t.Errorf("Admit after Forget = %v, want nil", err)
 	}
 }
 
 func TestRejectedRequestDoesNotRaiseFloor(t *testing.T) {
-	var g guard.Gate
-	if err := g.Admit("a", 10, 10); err != nil {
+	g := guard.Gate{Valid: allValid}
+	if err := g.Admit(t.Context(), "a", 10, 10); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.Admit("a", 1000, 9); !errors.Is(err, guard.ErrStale) {
+	if err := g.Admit(t.Context(), "a", 1000, 9); !errors.Is(err, guard.ErrStale) {
 		t.Fatalf("Admit with a stale token = %v, want ErrStale", err)
 	}
-	if err := g.Admit("a", 11, 11); err != nil {
+	if err := g.Admit(t.Context(), "a", 11, 11); err != nil {
 		t.Errorf("Admit after a rejected request = %v, want nil", err)
 	}
 }
 
 func TestMiddleware(t *testing.T) {
-	var g guard.Gate
+	g := guard.Gate{Valid: allValid}
 	served := 0
 	h := g.Middleware(func(r *http.Request) string { return r.URL.Path },
 		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served++ }))
@@ -77,6 +116,7 @@ func TestMiddleware(t *testing.T) {
 		{"/a", "13", "x", http.StatusBadRequest},
 		{"/a", "13", "14", http.StatusBadRequest},
 		{"/b", "1", "", http.StatusOK},
+		{"/%00", "1", "", http.StatusBadRequest},
 	} {
 		before := served
 		r := httptest.NewRequest(http.MethodPut, step.path, nil)

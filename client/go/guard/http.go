@@ -19,18 +19,24 @@ func SetHeader(h http.Header, floor, token uint64) {
 }
 
 // Middleware returns a handler that calls next only for requests whose token [Gate.Admit] accepts.
-// The resource function returns the name of the resource that a request accesses. Other requests
-// are rejected with one of these status codes:
+// The resource function returns the name of the lock that protects a request. Other requests are
+// rejected with one of these status codes:
 //
 //   - 428 Precondition Required if the token is missing
-//   - 400 Bad Request if the token or the floor is malformed
+//   - 400 Bad Request if the token, the floor or the name of the lock is malformed
 //   - 412 Precondition Failed if the token is stale
+//   - 503 Service Unavailable if the cluster query fails
 //
 // Admitted requests can run concurrently, so next must serialize them or check the token again when
 // it writes. [Gate.SerialMiddleware] serializes them automatically.
+//
+// Middleware panics if g.Valid is nil.
 func (g *Gate) Middleware(resource func(*http.Request) string, next http.Handler) http.Handler {
+	g.mustHaveCluster()
 	return middleware(next,
-		func(r *http.Request, floor, token uint64) error { return g.Admit(resource(r), floor, token) })
+		func(r *http.Request, floor, token uint64) error {
+			return g.Admit(r.Context(), resource(r), floor, token)
+		})
 }
 
 // SerialMiddleware is like [Gate.Middleware] but serializes the requests for each resource, as
@@ -39,12 +45,20 @@ func (g *Gate) Middleware(resource func(*http.Request) string, next http.Handler
 // Set the server's ReadTimeout and WriteTimeout. Otherwise a client that stalls during a request
 // blocks all other clients of that resource.
 func (g *Gate) SerialMiddleware(resource func(*http.Request) string, next http.Handler) http.Handler {
+	g.mustHaveCluster()
 	return fencedHandler(func(w http.ResponseWriter, r *http.Request, floor, token uint64) error {
 		return g.Do(r.Context(), resource(r), floor, token, func() error {
 			next.ServeHTTP(w, r)
 			return nil
 		})
 	})
+}
+
+// mustHaveCluster stops a service at its start, which would otherwise reject every request.
+func (g *Gate) mustHaveCluster() {
+	if g.Valid == nil {
+		panic(errNoCluster)
+	}
 }
 
 func middleware(next http.Handler, admit func(r *http.Request, floor, token uint64) error) http.Handler {
@@ -63,15 +77,24 @@ func fencedHandler(serve func(w http.ResponseWriter, r *http.Request, floor, tok
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		floor, token, status, err := parseHeaders(r.Header)
 		if err == nil {
-			status, err = http.StatusPreconditionFailed, serve(w, r, floor, token)
-			if !errors.Is(err, ErrStale) {
-				status = http.StatusServiceUnavailable
-			}
+			err = serve(w, r, floor, token)
+			status = errorStatus(err)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), status)
 		}
 	})
+}
+
+// errorStatus returns the HTTP status code for an error from Admit.
+func errorStatus(err error) int {
+	switch {
+	case errors.Is(err, ErrStale):
+		return http.StatusPreconditionFailed
+	case errors.Is(err, errInvalidName):
+		return http.StatusBadRequest
+	}
+	return http.StatusServiceUnavailable
 }
 
 // parseHeaders returns the floor and token of a request, or an error and its HTTP status code.

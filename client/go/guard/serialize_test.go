@@ -13,7 +13,7 @@ import (
 )
 
 func TestNextHolderWaitsForAdmittedWrite(t *testing.T) {
-	var gate guard.Gate
+	gate := guard.Gate{Valid: allValid}
 	path := filepath.Join(t.TempDir(), "fence")
 	for name, do := range map[string]func(context.Context, uint64, func() error) error{
 		"gate": func(ctx context.Context, token uint64, fn func() error) error {
@@ -47,7 +47,7 @@ func TestNextHolderWaitsForAdmittedWrite(t *testing.T) {
 
 func TestGateDoWaitsOnlyForItsResource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var gate guard.Gate
+		gate := guard.Gate{Valid: allValid}
 		other := func() error { return gate.Do(t.Context(), "b", 1, 1, func() error { return nil }) }
 		if err := gate.Do(t.Context(), "a", 2, 2, other); err != nil {
 			t.Error(err)

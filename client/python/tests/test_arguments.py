@@ -104,7 +104,7 @@ class ArgumentsTest(ClientTest):
         self.check_error(TypeError, "token", client.check_token, self.name, lock)
         self.check_error(TypeError, "ref", client.release_lease, lock)
         self.check_error(TypeError, "now", client.break_lock, self.name, lock.token, now="false")
-        for wrap in guard.Gate().wsgi, guard.Gate().asgi:
+        for wrap in guard.Gate(client).wsgi, guard.Gate(client).asgi:
             self.check_error(TypeError, "serialize", wrap, print, "reports", serialize="false")
         self.check_error(TypeError, "value", lock.set_value, {})
         self.check_error(TypeError, "timeout", lock.wait_ended, [1])

@@ -15,11 +15,19 @@ from email.message import Message
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
+from unittest import mock
 from urllib.request import Request
 from urllib.response import addinfourl
 
 import lockd
 from lockd import guard
+
+
+class AllValid:
+    """Confirms every token, as late responses can, so that only the fence rejects one."""
+
+    def valid_tokens(self, name: str, tokens: Iterable[int]) -> list[int]:
+        return list(tokens)
 
 
 def is_free(gate: guard.Gate, resource: str) -> bool:
@@ -53,7 +61,7 @@ async def asgi_response(app: Any, token: object, kind: str = "http") -> Any:
 
 class GateTest(unittest.TestCase):
     def test_tokens_below_the_highest_floor_are_rejected(self) -> None:
-        gate = guard.Gate()
+        gate = guard.Gate(AllValid())
         gate.admit("a", 7, floor=5)
         gate.admit("a", 5, floor=1)
         self.assertRaises(guard.StaleToken, gate.admit, "a", "4")
@@ -62,8 +70,17 @@ class GateTest(unittest.TestCase):
         gate.forget("a")
         gate.admit("a", 1)
 
+    def test_fences_are_limited(self) -> None:
+        gate = guard.Gate(AllValid())
+        with mock.patch("lockd.guard._gate._MAX_FENCES", 2):
+            for resource in "abc":
+                gate.admit(resource, 2)
+        gate.admit("a", 1)
+        self.assertRaises(guard.StaleToken, gate.admit, "c", 1)
+
     def test_invalid_arguments(self) -> None:
-        gate = guard.Gate()
+        self.assertRaisesRegex(lockd.Invalid, r"use Gate\(client\)", guard.Gate)
+        gate = guard.Gate(AllValid())
         for token in (None, -1, 1.5, float("nan"), True, "", "1_0", "\u0663", 2**64):
             self.assertRaisesRegex(lockd.Invalid, "invalid token", gate.admit, "a", token)
         self.assertRaisesRegex(lockd.Invalid, "invalid floor", gate.admit, "a", 1, floor=2)
@@ -71,7 +88,7 @@ class GateTest(unittest.TestCase):
         self.assertRaisesRegex(lockd.Invalid, "invalid object URL", guard.Object, "file:///a")
 
     def test_resource_is_freed_after_errors(self) -> None:
-        gate = guard.Gate()
+        gate = guard.Gate(AllValid())
         with self.assertRaises(KeyError), gate.serialize("a", 2):
             self.assertEqual((is_free(gate, "a"), is_free(gate, "b")), (False, True))
             raise KeyError
@@ -80,7 +97,7 @@ class GateTest(unittest.TestCase):
         self.assertTrue(is_free(gate, "a"))
 
     def test_wsgi_generator_keeps_its_resource_until_it_is_closed(self) -> None:
-        gate, free = guard.Gate(), []
+        gate, free = guard.Gate(AllValid()), []
 
         def app(_environ: object, _start_response: object) -> Iterator[bytes]:
             try:
@@ -95,14 +112,16 @@ class GateTest(unittest.TestCase):
 
     def test_wsgi_statuses(self) -> None:
         for serialize in (False, True):
-            app = guard.Gate().wsgi(ok, "a", serialize=serialize, exempt=lambda e: e["PATH_INFO"] == "/health")
+            app = guard.Gate(AllValid()).wsgi(
+                ok, "a", serialize=serialize, exempt=lambda e: e["PATH_INFO"] == "/health"
+            )
             self.assertEqual([wsgi_status(app, token) for token in ("", "x", 2, 1, 2)], [428, 400, 200, 412, 200])
             self.assertEqual(wsgi_status(app, "", "/health"), 200)
 
 
 class AsyncGateTest(unittest.IsolatedAsyncioTestCase):
     async def test_token_is_checked_after_waiting_and_cancellation_frees_the_position(self) -> None:
-        gate, order = guard.Gate(), []
+        gate, order = guard.Gate(AllValid()), []
 
         async def run(token: int) -> None:
             async with gate.serialize("a", token):
@@ -125,14 +144,14 @@ class AsyncGateTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_asgi_statuses(self) -> None:
         for serialize in (False, True):
-            app = guard.Gate().asgi(asgi_ok, "a", serialize=serialize)
+            app = guard.Gate(AllValid()).asgi(asgi_ok, "a", serialize=serialize)
             statuses = [(await asgi_response(app, token))["status"] for token in ("", "x", 2, 1, 2)]
             self.assertEqual(statuses, [428, 400, 200, 412, 200])
             self.assertEqual((await asgi_response(app, "", "lifespan"))["type"], "app")
             self.assertEqual((await asgi_response(app, 2, "websocket"))["type"], "websocket.close")
 
     async def test_asgi_application_keeps_its_resource(self) -> None:
-        gate = guard.Gate()
+        gate = guard.Gate(AllValid())
 
         async def app(_scope: object, _receive: object, send: Any) -> None:
             await send(is_free(gate, "a"))
@@ -142,20 +161,15 @@ class AsyncGateTest(unittest.IsolatedAsyncioTestCase):
 
 
 class Cluster:
-    """Reports the holders of a semaphore. It is unavailable while it has none."""
+    """Reports the holders of the lock "pool". It is unavailable while it has none."""
 
     def __init__(self, *held: int) -> None:
-        self.held, self.queries = held, 0
-        self.before_return: list[Callable[[], None]] = []
+        self.held = held
 
     def valid_tokens(self, name: str, tokens: Iterable[int]) -> list[int]:
-        if not self.held:
+        if name != "pool" or not self.held:
             raise lockd.Unavailable(name)
-        self.queries += 1
-        valid = [token for token in tokens if token in self.held]
-        while self.before_return:
-            self.before_return.pop()()
-        return valid
+        return [token for token in tokens if token in self.held]
 
 
 class AsyncCluster:
@@ -166,51 +180,32 @@ class AsyncCluster:
         return self.cluster.valid_tokens(name, tokens)
 
 
-class HoldersTest(unittest.IsolatedAsyncioTestCase):
-    async def test_holder_is_admitted_until_its_successor_is(self) -> None:
+class ClusterTest(unittest.IsolatedAsyncioTestCase):
+    async def test_every_request_is_verified(self) -> None:
         cluster = Cluster()
-        wsgi = guard.Holders(cluster, "pool").wsgi(ok)
-        asgi = guard.AsyncHolders(AsyncCluster(cluster), "pool").asgi(asgi_ok)
-        for cluster.held, token, status, queries in (
-            ((1, 2), 1, 200, 1),
-            ((1, 2), 2, 200, 1),
-            ((1, 3), 2, 200, 0),  # 3 has taken the slot but has not written yet
-            ((1, 3), 3, 200, 1),
-            ((1, 3), 2, 412, 1),
-            ((1, 3), 1, 200, 0),
-            ((), 4, 503, 0),
+        wsgi = [guard.Holders(cluster, "pool").wsgi(ok)]
+        asgi = [guard.AsyncHolders(AsyncCluster(cluster), "pool").asgi(asgi_ok)]
+        for serialize in (False, True):
+            wsgi.append(guard.Gate(cluster).wsgi(ok, "pool", serialize=serialize))
+            asgi.append(guard.Gate(cluster).asgi(asgi_ok, "pool", serialize=serialize))
+            asgi.append(guard.Gate(AsyncCluster(cluster)).asgi(asgi_ok, "pool", serialize=serialize))
+        for cluster.held, token, status in (
+            ((2,), 1, 412),  # the first request after a restart
+            ((2,), 9, 412),  # must not raise the fence
+            ((2,), 2, 200),
+            ((3,), 2, 412),  # another process has served 3
+            ((3, 4), 3, 200),
+            ((), 3, 503),
+            ((3, 4), 3, 200),
         ):
-            cluster.queries = 0
-            statuses = (wsgi_status(wsgi, token), (await asgi_response(asgi, token))["status"])
-            self.assertEqual((statuses, cluster.queries), ((status, status), 2 * queries), token)
-
-    def test_overtaken_response_is_discarded(self) -> None:
-        cluster = Cluster(1)
-        holders = guard.Holders(cluster, "pool")
-
-        def replace_holder() -> None:
-            cluster.held = (2,)
-            holders.admit(2)
-
-        cluster.before_return.append(replace_holder)
-        self.assertRaises(guard.StaleToken, holders.admit, 1)
-
-    def test_holder_is_replaced_during_a_split_query(self) -> None:
-        class SplitCluster(Cluster):
-            def valid_tokens(self, name: str, tokens: Iterable[int]) -> list[int]:
-                return [token for token in tokens if Cluster.valid_tokens(self, name, [token])]
-
-        cluster = SplitCluster(1)
-        holders = guard.Holders(cluster, "pool")
-        holders.admit(1)
-        cluster.before_return.append(lambda: setattr(cluster, "held", (2,)))
-        with self.assertRaises(guard.StaleToken):
-            holders.admit(2)
-            holders.admit(1)
+            statuses = [wsgi_status(app, token) for app in wsgi]
+            statuses += [(await asgi_response(app, token))["status"] for app in asgi]
+            self.assertEqual(statuses, [status] * len(statuses), (cluster.held, token))
 
     def test_wrong_kind_of_client(self) -> None:
         self.assertRaisesRegex(lockd.Invalid, "use AsyncHolders", guard.Holders, AsyncCluster(Cluster()), "pool")
         self.assertRaisesRegex(lockd.Invalid, "use Holders", guard.AsyncHolders, Cluster(), "pool")
+        self.assertRaisesRegex(lockd.Invalid, "use a Client", guard.Gate(AsyncCluster(Cluster())).wsgi, ok, "pool")
 
 
 class FileTest(unittest.TestCase):

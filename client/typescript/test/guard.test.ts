@@ -9,6 +9,9 @@ import { setImmediate } from "node:timers/promises";
 import { Client, LockdError } from "lockd";
 import { FencedObject, Gate, Holders, headers, StaleTokenError } from "lockd/guard";
 
+/** Confirms every token, as late responses can, so that only the fence rejects one. */
+const allValid = { validTokens: async (_: string, tokens: readonly number[]) => [...tokens] };
+
 async function serve(t: TestContext, listener: RequestListener): Promise<URL> {
   const server = createServer(listener).listen(0, "127.0.0.1");
   t.after(() => server.close().closeAllConnections());
@@ -22,23 +25,30 @@ async function status(url: URL, token: number | string): Promise<number> {
   return response.status;
 }
 
-test("a gate rejects tokens below the highest floor of each resource", () => {
-  const gate = new Gate();
-  gate.admit("a", { token: 7, floor: 5 });
-  gate.admit("a", { token: 5n, floor: 1 });
-  assert.throws(() => gate.admit("a", { token: "4" }), StaleTokenError);
-  gate.admit("b", { token: 4 });
-  assert.throws(() => gate.admit("b", { token: 3 }), LockdError);
+test("a gate rejects tokens below the highest floor of each resource", async () => {
+  const gate = new Gate(allValid);
+  await gate.admit("a", { token: 7, floor: 5 });
+  await gate.admit("a", { token: 5n, floor: 1 });
+  await assert.rejects(gate.admit("a", { token: "4" }), StaleTokenError);
+  await gate.admit("b", { token: 4 });
+  await assert.rejects(gate.admit("b", { token: 3 }), LockdError);
   gate.forget("a");
-  gate.admit("a", { token: 1 });
+  await gate.admit("a", { token: 1 });
+});
+
+test("a gate limits its fences", async () => {
+  const gate = new Gate(allValid);
+  for (let i = 0; i <= 100_000; i++) await gate.admit(String(i), { token: 2 });
+  await gate.admit("0", { token: 1 });
 });
 
 test("invalid arguments are rejected", async () => {
-  const gate = new Gate();
+  assert.throws(() => new Gate(undefined as never), /use new Gate\(client\)/);
+  const gate = new Gate(allValid);
   for (const token of [undefined, Number.NaN, -1, 1.5, 2 ** 53, "", "0x10", 2n ** 64n, [1]])
-    assert.throws(() => gate.admit("a", { token } as never), { code: "invalid", message: /token/ });
-  assert.throws(() => gate.admit("a", 5 as never), /invalid hold/);
-  assert.throws(() => gate.admit(undefined as never, { token: 1 }), /invalid resource/);
+    await assert.rejects(gate.admit("a", { token } as never), { code: "invalid", message: /token/ });
+  await assert.rejects(gate.admit("a", 5 as never), /invalid hold/);
+  await assert.rejects(gate.admit(undefined as never, { token: 1 }), /invalid resource/);
   assert.throws(() => headers({ token: 1, floor: 2 }), /invalid floor/);
   assert.throws(() => new FencedObject("s3://bucket/key"), /invalid object URL/);
   assert.throws(() => new FencedObject("http://127.0.0.1/a", { send: fetch } as never), /unknown option 'send'/);
@@ -46,7 +56,7 @@ test("invalid arguments are rejected", async () => {
 });
 
 test("run serializes calls, checks the token after waiting, and survives errors and aborts", async () => {
-  const gate = new Gate();
+  const gate = new Gate(allValid);
   const [finish, stop] = [Promise.withResolvers<void>(), new AbortController()];
   const order: number[] = [];
   const run = (token: number, signal?: AbortSignal) => gate.run("a", { token }, () => order.push(token), { signal });
@@ -66,7 +76,7 @@ test("run serializes calls, checks the token after waiting, and survives errors 
 });
 
 test("a handler keeps its resource after the client disconnects", async (t) => {
-  const gate = new Gate();
+  const gate = new Gate(allValid);
   const [started, disconnected, finish] = [
     Promise.withResolvers<void>(),
     Promise.withResolvers<void>(),
@@ -92,7 +102,7 @@ test("a handler keeps its resource after the client disconnects", async (t) => {
 });
 
 test("a handler that uses callbacks keeps its resource until it responds", async (t) => {
-  const gate = new Gate();
+  const gate = new Gate(allValid);
   const started = Promise.withResolvers<() => void>();
   const url = await serve(
     t,
@@ -109,7 +119,7 @@ test("a handler that uses callbacks keeps its resource until it responds", async
 });
 
 test("the middleware of a gate passes on only admitted requests", async (t) => {
-  const middleware = new Gate().middleware((request) => request.url ?? "");
+  const middleware = new Gate(allValid).middleware((request) => request.url ?? "");
   const url = await serve(t, (request, response) => middleware(request, response, () => response.end()));
   const statuses: number[] = [];
   for (const token of ["", "x", 2, 1, 2]) statuses.push(await status(url, token));
@@ -117,53 +127,47 @@ test("the middleware of a gate passes on only admitted requests", async (t) => {
   assert.equal(await status(new URL("other", url), 1), 200);
 });
 
-test("Holders rejects a replaced holder and queries once for each new token", async (t) => {
+test("every request is verified with the cluster", async (t) => {
   await using client = new Client({ ttl: 600_000 });
-  const queries = t.mock.method(client, "validTokens");
-  const holders = new Holders(client, t.name);
-  const acquire = () => client.lock(t.name, { slots: 2 });
-  const [oldest, replaced] = [await acquire(), await acquire()];
-  for (const { token } of [oldest, replaced, oldest]) await holders.admit(token);
-  await replaced.release();
-  await holders.admit((await acquire()).token);
-  await holders.admit(oldest.token);
-  assert.equal(queries.mock.callCount(), 3);
-  await assert.rejects(holders.admit(replaced.token), StaleTokenError);
+  const middlewares = [new Holders(client, t.name).middleware(), new Gate(client).middleware(t.name)];
+  const listeners: RequestListener[] = [
+    new Gate(client).serialize(t.name, (_, response) => response.end()),
+    ...middlewares.map(
+      (pass): RequestListener =>
+        (request, response) =>
+          pass(request, response, () => response.end()),
+    ),
+  ];
+  const urls = await Promise.all(listeners.map((listener) => serve(t, listener)));
+  const expect = async (token: number, want: number) =>
+    assert.deepEqual(await Promise.all(urls.map((url) => status(url, token))), [want, want, want]);
 
-  const middleware = holders.middleware();
-  const url = await serve(t, (request, response) => middleware(request, response, () => response.end()));
+  const first = await client.lock(t.name);
+  await first.release();
+  const second = await client.lock(t.name);
+  await expect(first.token, 412); // the first request after a restart
+  await expect(Number.MAX_SAFE_INTEGER, 412); // must not raise the fence
+  await expect(second.token, 200);
+  await second.release();
+  const third = await client.lock(t.name);
+  await expect(second.token, 412); // another process has served the third holder
+  await expect(third.token, 200);
+  await third.release();
   await client.close();
-  assert.deepEqual([await status(url, oldest.token), await status(url, 1)], [200, 503]);
+  await expect(third.token, 503);
 });
 
-test("Holders rejects a holder that is replaced between the requests of one query", async () => {
-  let held = 1;
-  let replace = false;
-  const validTokens = async (_: string, tokens: readonly number[]) =>
-    tokens.filter((token) => {
-      if (replace && token === 2) held = 2;
-      return token === held;
-    });
-  const holders = new Holders({ validTokens }, "pool");
-  await holders.admit(1);
-  replace = true;
-  await holders.admit(2);
-  await assert.rejects(holders.admit(1), StaleTokenError);
-});
-
-test("Holders discards a response that a newer holder has overtaken", async () => {
-  let held = 1;
-  const holders: Holders = new Holders(
-    {
-      async validTokens(_, tokens) {
-        const valid = tokens.filter((token) => token === held);
-        if (held === 1) await holders.admit(++held);
-        return valid;
-      },
+test("a query ends during an outage", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const gate = new Gate({
+    async validTokens(_name, _tokens, options) {
+      await once(options?.signal as AbortSignal, "abort"); // a client retries until then
+      throw new Error("aborted");
     },
-    "pool",
-  );
-  await assert.rejects(holders.admit(1), StaleTokenError);
+  });
+  const admitted = gate.admit("a", { token: 1 });
+  t.mock.timers.runAll();
+  await assert.rejects(admitted, { code: "unavailable" });
 });
 
 test("object errors state the cause and omit the signature", async (t) => {

@@ -55,9 +55,9 @@ test("a lease whose lock cannot be read raises no floor", async (t) => {
   t.mock.method(Context.prototype, "request", function (this: Context, ...args: Parameters<Context["request"]>) {
     return args[0] === Type.Get ? Promise.reject(wireError(106)) : request.apply(this, args);
   });
-  const gate = new Gate();
-  gate.admit(t.name, await other.renewLease(second.ref, { ttl: TTL }));
-  assert.doesNotThrow(() => gate.admit(t.name, first));
+  const gate = new Gate(client);
+  await gate.admit(t.name, await other.renewLease(second.ref, { ttl: TTL }));
+  await assert.doesNotReject(gate.admit(t.name, first));
 });
 
 test("a renewal and a release apply to every handle", async (t) => {

@@ -9,7 +9,7 @@ assert.deepEqual({ ...lockd, ...guard }, required);
 
 async function main() {
   const client = new required.Client();
-  await client.withLock("mixed", (lock) => new guard.Gate().admit("mixed", lock));
+  await client.withLock("mixed", (lock) => new guard.Gate(client).admit("mixed", lock));
   await client.close();
   await assert.rejects(client.lock("mixed"), lockd.LockdError);
 }

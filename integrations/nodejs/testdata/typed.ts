@@ -5,7 +5,7 @@ import type { TestNode } from "lockd/testing";
 async function main(): Promise<void> {
   await using client = new Client();
   await using lock: Lock = await client.lock("typed");
-  new Gate().admit("typed", lock);
+  await new Gate(client).admit("typed", lock);
   await new Holders(client, "typed").admit(lock.token);
   // @ts-expect-error: The line compiles only if the declarations were not found.
   lock.token satisfies string;

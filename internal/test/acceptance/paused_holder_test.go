@@ -82,9 +82,10 @@ func TestPitfallPausedHolderIsFenced(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	cluster := testcluster.Start(t, 3)
-	var gate guard.Gate
+	c := testcluster.NewClient(t, client.Config{Endpoints: cluster.Endpoints()})
+	gate := guard.Gate{Valid: c.ValidTokens}
 	written := make(chan string, 10)
-	store := httptest.NewServer(gate.Middleware(func(r *http.Request) string { return r.URL.Path },
+	store := httptest.NewServer(gate.Middleware(func(r *http.Request) string { return r.URL.Path[1:] },
 		http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			b, _ := io.ReadAll(r.Body)
 			written <- string(b)
@@ -125,7 +126,6 @@ func TestPitfallPausedHolderIsFenced(t *testing.T) {
 	if err := holder.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c := testcluster.NewClient(t, client.Config{Endpoints: cluster.Endpoints()})
 	l := mustLock(t, c, "ledger")
 	if code, err := put(t.Context(), url, l.Token(), "next"); err != nil || code != http.StatusOK ||
 		<-written != "next" {

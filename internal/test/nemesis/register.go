@@ -2,6 +2,7 @@ package nemesis
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,8 +10,6 @@ import (
 	"net"
 	"sync"
 	"time"
-
-	"github.com/lockd/lockd/client/go/guard"
 )
 
 // registerTimeout limits one round trip to the register server.
@@ -36,10 +35,10 @@ type registerResponse struct {
 // because once a holder has read a value, an earlier holder must no longer be able to write it.
 type registerServer struct {
 	fenced bool
-	gate   guard.Gate
 
 	mu            sync.Mutex // guards the fields below
 	values        map[string]registerResponse
+	fences        map[string]uint64 // highest floor of each register
 	staleRequests int64
 	watcher       chan<- observedRequest // nil unless watch was called
 }
@@ -52,7 +51,7 @@ type observedRequest struct {
 }
 
 func newRegisterServer(fenced bool) *registerServer {
-	return &registerServer{fenced: fenced, values: map[string]registerResponse{}}
+	return &registerServer{fenced: fenced, values: map[string]registerResponse{}, fences: map[string]uint64{}}
 }
 
 // serve handles connections until the listener is closed.
@@ -90,12 +89,15 @@ func (r *registerServer) handle(host string, req registerRequest) registerRespon
 	defer r.mu.Unlock()
 	resp := r.values[req.Name]
 	switch {
-	case r.fenced && r.gate.Admit(req.Name, req.Floor, req.Token) != nil:
+	case r.fenced && req.Token < r.fences[req.Name]:
 		r.staleRequests++
 		resp.Stale = true
 	case req.Write:
 		resp = registerResponse{Value: req.Value, Order: resp.Order + 1}
 		r.values[req.Name] = resp
+	}
+	if !resp.Stale {
+		r.fences[req.Name] = max(r.fences[req.Name], cmp.Or(req.Floor, req.Token))
 	}
 	if r.watcher != nil {
 		select {

@@ -3,8 +3,8 @@
 A holder can be paused and then write after its lock was granted to another client. Only the
 resource can reject that write, by checking the fencing token.
 
-* Gate checks the tokens of exclusive and shared locks in memory.
-* Holders and AsyncHolders verify the tokens of a semaphore with the cluster.
+* Gate verifies the tokens of exclusive and shared locks with the cluster, and serializes requests.
+* Holders and AsyncHolders verify the tokens of a semaphore.
 * fenced_file stores the highest token of an exclusive lock in a file, and Object stores it in
   object storage.
 

@@ -1,55 +1,87 @@
-"""The in-memory guard for exclusive and shared locks."""
+"""The guard for exclusive and shared locks."""
 
 from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import inspect
 import threading
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import Union
+from typing import Union, cast
 
 from .._arguments import flag
 from .._durations import SECOND, Duration, nanoseconds
 from ..errors import Unavailable, invalid
+from ._holders import AsyncVerifier, BlockingVerifier, check_held
 from ._http import ASGIApp, Exempt, Request, WSGIApp, wrap_asgi, wrap_wsgi
 from ._token import check_fence, check_hold
 
 Resource = Union[str, Callable[[Request], str]]
 
+# The limit on the memory of a gate, which discards its fences when it has this many.
+_MAX_FENCES = 100_000
+
 
 class Gate:
     """Protects resources under exclusive and shared locks. For semaphores, use Holders.
 
-    For each resource, a gate records the highest floor that it has seen and rejects tokens below
-    it. It keeps one number per resource in memory. If the check must survive a restart or cover
-    several processes, store the floor with the data instead.
+    Each resource has the name of its lock. A gate verifies every token with the cluster, so it also
+    rejects a stale token after a restart, or if another process has served the next holder. It also
+    rejects tokens below the highest floor that it has seen, called the fence. The fence covers a
+    response that arrives late, and an ended lease that a restore of the cluster has brought back.
 
     A gate is safe for concurrent use by threads and asyncio tasks.
+
+    Args:
+        client: A Client, which is required. For asgi and async with, it can be an AsyncClient.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, client: BlockingVerifier | AsyncVerifier | None = None) -> None:
+        if client is None or not hasattr(client, "valid_tokens"):
+            raise invalid("Gate requires a client: use Gate(client), and give each resource the name of its lock")
+        self._client, self._is_async = client, inspect.iscoroutinefunction(client.valid_tokens)
         self._mutex = threading.Lock()
         self._floors: dict[str, int] = {}
         self._queues = _Queues()
 
     def admit(self, resource: str, token: int | str, *, floor: int | str = 0) -> None:
-        """Raise the floor of a resource, or raise StaleToken if the token is below it.
+        """Raise StaleToken unless the token may access the resource. It blocks during the query.
 
         The admitted operation must finish before one with a higher floor starts. Use serialize or
         the resource's own mutex to ensure that.
 
         Args:
-            resource: The name of the resource.
+            resource: The name of the lock that protects the resource.
             token: The fencing token of the hold.
             floor: The floor of the hold. If it is 0, the token is used, which is correct only for
                 an exclusive hold.
         """
         token, floor = check_hold(token, floor)
+        valid = self._blocking_client().valid_tokens(_check_resource(resource), [token])
+        self._raise_fence(resource, token, floor, valid)
+
+    async def _admit_async(self, resource: str, token: int | str, floor: int | str) -> None:
+        token, floor = check_hold(token, floor)
+        if self._is_async:
+            valid = await cast(AsyncVerifier, self._client).valid_tokens(resource, [token])
+        else:
+            valid = await asyncio.to_thread(self._blocking_client().valid_tokens, resource, [token])
+        self._raise_fence(resource, token, floor, valid)
+
+    def _blocking_client(self) -> BlockingVerifier:
+        if self._is_async:
+            raise invalid("a Gate with an AsyncClient supports only asgi and async with; use a Client")
+        return cast(BlockingVerifier, self._client)
+
+    def _raise_fence(self, resource: str, token: int, floor: int, valid: list[int]) -> None:
+        check_held(resource, token, valid)
         with self._mutex:
-            highest = self._floors.get(_check_resource(resource), 0)
+            highest = self._floors.get(resource, 0)
             check_fence(resource, token, highest)
+            if len(self._floors) >= _MAX_FENCES:
+                self._floors.clear()
             self._floors[resource] = max(highest, floor)
 
     def serialize(
@@ -59,15 +91,19 @@ class Gate:
 
         Blocks for the same resource run one at a time, so a slow write by the previous holder
         cannot complete after the next holder has read. Entering raises Unavailable after waiting
-        for timeout seconds.
+        for timeout seconds for another block, or if the cluster does not respond.
         """
         seconds = None if timeout is None else nanoseconds("timeout", timeout) / SECOND
         return GateEntry(
-            self._queues, _check_resource(resource), lambda: self.admit(resource, token, floor=floor), seconds
+            self._queues,
+            _check_resource(resource),
+            lambda: self.admit(resource, token, floor=floor),
+            lambda: self._admit_async(resource, token, floor),
+            seconds,
         )
 
     def forget(self, resource: str) -> None:
-        """Discard the floor of a resource. Call it after the resource has been deleted."""
+        """Discard the fence of a resource."""
         with self._mutex:
             self._floors.pop(_check_resource(resource), None)
 
@@ -76,17 +112,18 @@ class Gate:
     ) -> WSGIApp:
         """Wrap a WSGI application, so that it receives only requests with an admitted token.
 
-        The response is 428 for a missing token, 400 for a malformed token or floor, and 412 for a
-        stale token.
+        The response is 428 for a missing token, 400 for a malformed token, floor or lock name, 412
+        for a stale token, and 503 if the cluster query fails.
 
         Args:
             app: The application.
-            resource: The name of the resource, or a function that returns it for an environment.
+            resource: The name of the lock, or a function that returns it for an environment.
             serialize: Run the requests for each resource one at a time. If it is false, the
                 application must check the token again when it writes.
             exempt: A function that selects the requests that need no token, such as health checks.
         """
         name_of, serialize = _resolver(resource), flag("serialize", serialize)
+        self._blocking_client()  # Fail at the start, instead of in every request.
 
         @contextmanager
         def enter(request: Request, token: int, floor: int) -> Iterator[None]:
@@ -114,7 +151,7 @@ class Gate:
                 async with self.serialize(name_of(request), token, floor=floor):
                     yield
             else:
-                self.admit(name_of(request), token, floor=floor)
+                await self._admit_async(name_of(request), token, floor)
                 yield
 
         return wrap_asgi(app, enter, exempt)
@@ -153,17 +190,29 @@ class _Queues:
 class GateEntry:
     """The context manager that Gate.serialize returns."""
 
-    def __init__(self, queues: _Queues, resource: str, admit: Callable[[], None], timeout: float | None) -> None:
-        self._queues, self._resource, self._admit, self._timeout = queues, resource, admit, timeout
+    def __init__(
+        self,
+        queues: _Queues,
+        resource: str,
+        admit: Callable[[], None],
+        admit_async: Callable[[], Awaitable[None]],
+        timeout: float | None,
+    ) -> None:
+        self._queues, self._resource, self._timeout = queues, resource, timeout
+        self._admit, self._admit_async = admit, admit_async
 
     def __enter__(self) -> None:
-        with self._waiting() as turn:
+        with self._queued() as turn:
             concurrent.futures.wait([turn], self._timeout)
+            self._check_turn(turn)
+            self._admit()
 
     async def __aenter__(self) -> None:
-        with self._waiting() as turn:
+        with self._queued() as turn:
             if not turn.done():
                 await asyncio.wait([asyncio.wrap_future(turn)], timeout=self._timeout)
+            self._check_turn(turn)
+            await self._admit_async()
 
     def __exit__(self, *_: object) -> None:
         self._queues.leave(self._resource, self._turn)
@@ -171,15 +220,16 @@ class GateEntry:
     async def __aexit__(self, *_: object) -> None:
         self.__exit__()
 
+    def _check_turn(self, turn: concurrent.futures.Future[None]) -> None:
+        if not turn.done():
+            raise Unavailable(f"wait for {self._resource!r}: timed out")
+
     @contextmanager
-    def _waiting(self) -> Iterator[concurrent.futures.Future[None]]:
-        """Join the queue, and admit the token after the block has waited."""
+    def _queued(self) -> Iterator[concurrent.futures.Future[None]]:
+        """Join the queue, and leave it if the block fails."""
         turn = self._queues.join(self._resource)
         try:
             yield turn
-            if not turn.done():
-                raise Unavailable(f"wait for {self._resource!r}: timed out")
-            self._admit()
         except BaseException:
             self._queues.leave(self._resource, turn)
             raise

@@ -7,7 +7,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, Asyn
 from http import HTTPStatus
 from typing import Any, Protocol
 
-from ..errors import Error
+from ..errors import Error, Invalid
 from ._token import StaleToken, check_hold, check_token, parse_token
 
 TOKEN_HEADER = "Lockd-Token"
@@ -61,6 +61,8 @@ def _error_response(error: Error) -> tuple[HTTPStatus, list[tuple[str, str]], by
     status = HTTPStatus.PRECONDITION_FAILED if isinstance(error, StaleToken) else HTTPStatus.SERVICE_UNAVAILABLE
     if isinstance(error, _BadHeader):
         status = error.status
+    elif isinstance(error, Invalid):  # the name of the lock, which can come from the URL
+        status = HTTPStatus.BAD_REQUEST
     body = f"{error}\n".encode(errors="replace")
     fields = [
         ("content-type", "text/plain; charset=utf-8"),

@@ -1,55 +1,76 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { abortable } from "../abort.js";
+import type { Client } from "../client.js";
 import type { CallOptions } from "../context.js";
 import { invalid } from "../validate.js";
+import { Holders } from "./holders.js";
 import { type Handler, type Middleware, readHold, reject, responseEnded } from "./http.js";
 import { checkCallOptions } from "./options.js";
 import { checkFence, checkHold, type Fence } from "./token.js";
 
-/** The name of a resource, or a function that returns the name for a request. */
+/** The limit on the memory of a gate, which discards its fences when it has this many. */
+const MAX_FENCES = 100_000;
+
+/** The name of a lock, or a function that returns the name for a request. */
 type Resource<Request> = string | ((request: Request) => string);
 
 /**
- * Protects resources under exclusive and shared locks. For each resource, it records the highest
- * floor that it has seen and rejects tokens below it. For semaphores, use Holders.
+ * Protects resources under exclusive and shared locks. Each resource has the name of its lock. For
+ * semaphores, use Holders.
  *
- * A gate keeps one number per resource in memory. If the check must survive a restart or cover
- * several processes, store the floor with the data instead.
+ * A gate verifies every token with the cluster, so it also rejects a stale token after a restart,
+ * or if another process has served the next holder. It also rejects tokens below the highest floor
+ * that it has seen, called the fence. The fence covers a response that arrives late, and an ended
+ * lease that a restore of the cluster has brought back.
  */
 export class Gate {
+  readonly #client: Pick<Client, "validTokens">;
   readonly #floors = new Map<string, bigint>();
   /** The calls that use or wait for each resource. The first call has the resource. */
   readonly #queues = new Map<string, Set<PromiseWithResolvers<void>>>();
 
+  /** Creates a gate that verifies tokens through the client. */
+  constructor(client: Pick<Client, "validTokens">) {
+    if (typeof client?.validTokens !== "function") {
+      const remedy = "use new Gate(client), give each resource the name of its lock, and await admit";
+      throw invalid("client", client, `a lockd Client (${remedy})`);
+    }
+    this.#client = client;
+  }
+
   /**
-   * Raises the floor of a resource, or throws a StaleTokenError if the token is below it. The
-   * admitted operation must finish before one with a higher floor starts; `run` ensures that.
+   * Rejects with a StaleTokenError unless the hold may access the resource. The admitted operation
+   * must finish before one with a higher floor starts; `run` ensures that.
    */
-  admit(resource: string, hold: Fence): void {
+  async admit(resource: string, hold: Fence, options: CallOptions = {}): Promise<void> {
+    const signal = checkCallOptions("Gate.admit", options);
     const { token, floor } = checkHold(hold);
-    const highest = this.#floors.get(checkResource(resource)) ?? 0n;
+    await new Holders(this.#client, checkResource(resource)).admit(token, { signal });
+    const highest = this.#floors.get(resource) ?? 0n;
     checkFence(resource, token, highest);
+    if (floor > highest && this.#floors.size >= MAX_FENCES) this.#floors.clear();
     if (floor > highest) this.#floors.set(resource, floor);
   }
 
   /**
    * Runs `work` if `admit` accepts the hold. Calls for the same resource run one at a time, so a
    * slow write by the previous holder cannot complete after the next holder has read. The signal
-   * aborts only the wait.
+   * aborts the wait and the query, but not the work.
    */
   async run<T>(resource: string, hold: Fence, work: () => T | Promise<T>, options: CallOptions = {}): Promise<T> {
     using _ = await this.#enter(resource, hold, checkCallOptions("Gate.run", options));
     return await work();
   }
 
-  /** Discards the floor of a resource. Call it after the resource has been deleted. */
+  /** Discards the fence of a resource. */
   forget(resource: string): void {
     this.#floors.delete(checkResource(resource));
   }
 
   /**
    * Returns a middleware that passes on the requests that `admit` accepts. It responds with 428 to
-   * a missing token, 400 to a malformed token or floor, and 412 to a stale token.
+   * a missing token, 400 to a malformed token, floor or lock name, 412 to a stale token, and 503 if
+   * the cluster query fails.
    *
    * Admitted requests run concurrently, so the handler must check the token again when it writes.
    * `serialize` has no such requirement.
@@ -61,7 +82,7 @@ export class Gate {
       if (!hold) return;
       const name = checkResource(nameOf(request));
       try {
-        this.admit(name, hold);
+        await this.admit(name, hold);
       } catch (error) {
         return reject(response, error);
       }
@@ -117,7 +138,7 @@ export class Gate {
     advance();
     try {
       await abortable(turn.promise, signal);
-      this.admit(resource, hold);
+      await this.admit(resource, hold, { signal });
     } catch (error) {
       leave();
       throw error;

@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { messageOf } from "../errors.js";
+import { LockdError, messageOf } from "../errors.js";
 import { checkHold, type Fence, parseToken, StaleTokenError } from "./token.js";
 
 /** The HTTP header that contains the fencing token. */
@@ -37,7 +37,9 @@ export function readHold(request: IncomingMessage, response: ServerResponse): Fe
 
 /** Responds to a request whose token was rejected or could not be checked. */
 export function reject(response: ServerResponse, error: unknown): void {
-  respond(response, error instanceof StaleTokenError ? 412 : 503, messageOf(error));
+  // The name of the lock can come from the URL.
+  if (error instanceof LockdError && error.code === "invalid") respond(response, 400, error.message);
+  else respond(response, error instanceof StaleTokenError ? 412 : 503, messageOf(error));
 }
 
 function respond(response: ServerResponse, status: number, message: string): undefined {

@@ -25,7 +25,7 @@ public class FencingException extends LockdException {
      * Returns the status code with which to respond.
      *
      * <ul>
-     *   <li>400 if the token or the floor is malformed
+     *   <li>400 if the token, the floor or the name of the lock is malformed
      *   <li>412 if the token is stale
      *   <li>428 if the token is missing
      *   <li>503 if the token could not be checked, so that the client may retry

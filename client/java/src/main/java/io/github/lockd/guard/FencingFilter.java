@@ -15,7 +15,8 @@ import java.util.function.Function;
  * this class requires the module {@code jdk.httpserver}.
  *
  * <pre>{@code
- * var fencing = FencingFilter.serial(new Gate(), exchange -> exchange.getRequestURI().getPath());
+ * var fencing = FencingFilter.serial(new Gate(client),
+ *         exchange -> exchange.getRequestURI().getPath().substring(1));
  * server.createContext("/accounts/", accounts).getFilters().add(fencing);
  * }</pre>
  *
@@ -42,7 +43,7 @@ public final class FencingFilter extends Filter {
      * <p>Set the system properties {@code sun.net.httpserver.maxReqTime} and {@code maxRspTime}.
      * Otherwise a client that stalls during a request blocks the other clients of that resource.
      *
-     * @param resource returns the name of the resource that a request accesses
+     * @param resource returns the name of the lock that protects a request
      */
     public static FencingFilter serial(Gate gate, Function<? super HttpExchange, String> resource) {
         Objects.requireNonNull(gate, "gate");
@@ -59,7 +60,7 @@ public final class FencingFilter extends Filter {
      * Returns a filter that runs the requests that {@link Gate#admit} accepts concurrently. The
      * handler must check the token again when it writes.
      *
-     * @param resource returns the name of the resource that a request accesses
+     * @param resource returns the name of the lock that protects a request
      */
     public static FencingFilter concurrent(Gate gate, Function<? super HttpExchange, String> resource) {
         Objects.requireNonNull(gate, "gate");
@@ -87,8 +88,8 @@ public final class FencingFilter extends Filter {
 
     /**
      * Guards a request. It responds with 500 if the context has an {@code Authenticator}, which
-     * runs after the filters. An anonymous request with a very large token could otherwise lock out
-     * all other clients.
+     * runs after the filters. An anonymous request could otherwise raise the fence or occupy the
+     * resource.
      */
     @Override
     public void doFilter(HttpExchange exchange, Chain chain) throws IOException {

@@ -1,7 +1,10 @@
 package io.github.lockd.guard;
 
+import io.github.lockd.LockdClient;
 import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
+import java.net.HttpURLConnection;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Objects;
@@ -12,20 +15,29 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * Protects resources under exclusive and shared locks. For each resource, a gate records the
- * highest floor that it has seen, called the fence, and rejects tokens below it. For semaphores,
- * use {@link Holders}.
+ * Protects resources under exclusive and shared locks. Each resource has the name of its lock. For
+ * semaphores, use {@link Holders}.
  *
- * <p>A gate keeps one number per resource in memory. If the check must survive a restart or cover
- * several processes, store the fence with the data instead. A gate is safe for concurrent use.
+ * <p>A gate verifies every token with the cluster, so it also rejects a stale token after a
+ * restart, or if another process has served the next holder. It also rejects tokens below the
+ * highest floor that it has seen, called the fence. The fence covers a response that arrives late,
+ * and an ended lease that a restore of the cluster has brought back.
+ *
+ * <p>A gate is safe for concurrent use.
  */
 public final class Gate {
+    /** The limit on the memory of a gate, which discards its fences when it has this many. */
+    private static final int MAX_FENCES = 100_000;
+
+    private final LockdClient client;
     private final ConcurrentMap<String, Long> fences = new ConcurrentHashMap<>();
     /** Has an entry only while a request uses or waits for the resource. */
     private final ConcurrentMap<String, Queue> queues = new ConcurrentHashMap<>();
 
-    /** Creates a gate that has seen no tokens. */
-    public Gate() {}
+    /** Creates a gate that verifies tokens through a client. The caller closes the client. */
+    public Gate(LockdClient client) {
+        this.client = Objects.requireNonNull(client, "client");
+    }
 
     /**
      * Checks a token, and raises the fence of the resource to its floor.
@@ -33,9 +45,15 @@ public final class Gate {
      * <p>The admitted operation must finish before one with a higher floor starts. Use {@link
      * #enter} or the resource's own lock to ensure that.
      *
-     * @throws StaleTokenException if the token is below the fence
+     * @param resource the name of the lock that protects the resource
+     * @throws StaleTokenException if the token does not hold the lock, or is below the fence
+     * @throws FencingException with status 400 if the name is invalid, or 503 if the query fails
      */
     public void admit(String resource, FencingToken token) {
+        holdersOf(resource).admit(token);
+        if (fences.size() >= MAX_FENCES) {
+            fences.clear();
+        }
         long fence = fences.merge(resource, token.floor(), (a, b) -> Long.compareUnsigned(a, b) > 0 ? a : b);
         // A stale token has not changed the fence, because its floor is no greater than its value.
         if (Long.compareUnsigned(token.value(), fence) < 0) {
@@ -50,16 +68,15 @@ public final class Gate {
      * has read. Requests enter in order of arrival. A permit is not reentrant.
      *
      * @return the permit, which the caller must close after its last access to the resource
-     * @throws StaleTokenException if the token is below the fence
-     * @throws FencingException with status 503 if the thread is interrupted. The interrupt is
-     *     preserved.
+     * @throws FencingException if {@link #admit} throws it, or with status 503 if the thread is
+     *     interrupted. The interrupt is preserved.
      */
     public Permit enter(String resource, FencingToken token) {
         return enter(resource, token, ChronoUnit.FOREVER.getDuration());
     }
 
     /**
-     * Works like {@link #enter(String, FencingToken)}, but waits for at most the given time.
+     * Works like {@link #enter(String, FencingToken)}, but limits the wait for other permits.
      *
      * @throws FencingException with status 503 if the timeout elapses
      */
@@ -76,7 +93,7 @@ public final class Gate {
         }
     }
 
-    /** Discards the fence of a resource. Call it after the resource has been deleted. */
+    /** Discards the fence of a resource. */
     public void forget(String resource) {
         fences.remove(resource);
     }
@@ -84,6 +101,14 @@ public final class Gate {
     /** Returns the number of resources that requests use or wait for. */
     int busyResources() {
         return queues.size();
+    }
+
+    private Holders holdersOf(String resource) {
+        try {
+            return new Holders(client, resource);
+        } catch (InvalidArgumentException e) { // The name can come from the URL.
+            throw new FencingException(HttpURLConnection.HTTP_BAD_REQUEST, e.getMessage(), e);
+        }
     }
 
     private Permit awaitTurn(String resource, long nanos) {

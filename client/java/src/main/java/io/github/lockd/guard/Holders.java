@@ -2,25 +2,28 @@ package io.github.lockd.guard;
 
 import io.github.lockd.LockdClient;
 import io.github.lockd.LockdException;
+import io.github.lockd.TokenStatus;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Text;
-import java.util.ArrayList;
-import java.util.List;
 import java.util.Objects;
-import java.util.Set;
-import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 
 /**
  * Protects a resource under a semaphore by verifying tokens with the cluster. A {@link Gate} does
  * not work for semaphores, because the holder that lost its slot need not be the oldest one.
  *
- * <p>The cluster is queried once for each new token. An instance is safe for concurrent use.
+ * <p>The cluster is queried for every request. A cached result would admit a stale token after
+ * another process has served the next holder. An instance is safe for concurrent use.
  */
 public final class Holders {
+    /** The limit on a query, because the client retries throughout an outage. */
+    private static final long QUERY_TIMEOUT_SECONDS = 10;
+
     private final LockdClient client;
     private final String name;
-    /** The tokens that were valid at the last query. */
-    private final AtomicReference<Set<Long>> cache = new AtomicReference<>(Set.of());
 
     /** Creates a guard for the semaphore with the given name. The caller closes the client. */
     public Holders(LockdClient client, String name) {
@@ -29,43 +32,49 @@ public final class Holders {
     }
 
     /**
-     * Checks a token. Once a new holder has been admitted, the previous holder of its slot is
-     * rejected.
+     * Checks that a token currently holds the lock.
      *
      * <p>An admitted operation must finish before another holder is admitted. Use the resource's
      * own lock to ensure that.
      *
      * @throws StaleTokenException if the token does not hold the semaphore
-     * @throws FencingException with status 503 if the query fails or the thread is interrupted. The
-     *     interrupt is preserved.
+     * @throws FencingException with status 503 if the query fails or takes more than 10 seconds, or
+     *     if the thread is interrupted. The interrupt is preserved.
      */
     public void admit(FencingToken token) {
         long value = token.value();
-        for (Set<Long> cached = cache.get(); !cached.contains(value); cached = cache.get()) {
-            // A cluster grants no token above Long.MAX_VALUE.
-            List<Long> valid = value < 0 ? List.of() : query(value, cached);
-            if (!valid.contains(value)) {
-                throw new StaleTokenException(
-                        "stale token: " + Long.toUnsignedString(value) + " no longer holds " + Text.quote(name));
-            }
-            // A holder that a concurrent call has admitted may have replaced this one.
-            if (cache.compareAndSet(cached, Set.copyOf(valid))) {
-                return;
-            }
+        // A cluster grants no token above Long.MAX_VALUE.
+        if (value < 0 || !isHeldBy(value)) {
+            throw new StaleTokenException(
+                    "stale token: " + Long.toUnsignedString(value) + " does not hold the lock " + Text.quote(name));
         }
     }
 
-    private List<Long> query(long token, Set<Long> cached) {
-        // A query can take several requests. It must check a replaced token after its successor.
-        List<Long> tokens = new ArrayList<>(cached);
-        tokens.add(0, token);
+    private boolean isHeldBy(long token) {
         try {
-            return client.validTokens(name, tokens);
+            return await(client.checkTokenAsync(name, token)) == TokenStatus.VALID;
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
-            throw FencingException.unavailable("check holders of " + Text.quote(name) + ": interrupted", e);
+            throw unavailable("interrupted", e);
+        } catch (TimeoutException e) {
+            throw unavailable("the cluster did not respond", e);
+        } catch (ExecutionException e) {
+            throw unavailable(e.getCause().getMessage(), e.getCause());
         } catch (LockdException e) {
-            throw FencingException.unavailable("check holders of " + Text.quote(name) + ": " + e.getMessage(), e);
+            throw unavailable(e.getMessage(), e);
         }
+    }
+
+    private static TokenStatus await(CompletableFuture<TokenStatus> query)
+            throws InterruptedException, ExecutionException, TimeoutException {
+        try {
+            return query.get(QUERY_TIMEOUT_SECONDS, TimeUnit.SECONDS);
+        } finally {
+            query.cancel(false);
+        }
+    }
+
+    private FencingException unavailable(String reason, Throwable cause) {
+        return FencingException.unavailable("check holders of " + Text.quote(name) + ": " + reason, cause);
     }
 }

@@ -13,7 +13,7 @@
  * <pre>{@code
  * Filter fencing = (request, response, chain) -> {
  *     var http = (HttpServletRequest) request;
- *     String resource = http.getRequestURI();
+ *     String resource = http.getRequestURI().substring(1); // the name of the lock
  *     try (var permit = gate.enter(resource, FencingToken.fromHeaders(http::getHeader))) {
  *         chain.doFilter(request, response);
  *     } catch (FencingException e) {
@@ -25,7 +25,6 @@
  * <p>Guard reads as well as writes. Until the service has seen the new holder's token, the previous
  * holder can still modify data that the new holder has read.
  *
- * <p>A token is not a credential. Authenticate requests first, because one request with a very
- * large token would lock out all other clients.
+ * <p>A token is not a credential. Authenticate requests first.
  */
 package io.github.lockd.guard;

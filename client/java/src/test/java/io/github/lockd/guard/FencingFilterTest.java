@@ -27,7 +27,7 @@ class FencingFilterTest {
         exchange.close();
     };
 
-    private final Gate gate = new Gate();
+    private final Gate gate = new Gate(FakeCluster.ALL_VALID.client());
     private final FencingFilter serial = FencingFilter.serial(gate, exchange -> "a");
     private HttpServer server;
 

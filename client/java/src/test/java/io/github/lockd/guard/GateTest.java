@@ -20,7 +20,7 @@ class GateTest {
     private static final FencingToken OLD = FencingToken.of(9);
     private static final FencingToken NEW = FencingToken.of(10);
 
-    private final Gate gate = new Gate();
+    private final Gate gate = new Gate(FakeCluster.ALL_VALID.client());
 
     /** Starts a task on a new thread, and returns the thread once it waits or has ended. */
     private static Thread startUntilBlocked(Runnable task) throws InterruptedException {
@@ -70,10 +70,16 @@ class GateTest {
     }
 
     @Test
-    void comparesTokensAsUnsignedNumbers() {
-        gate.admit("a", OLD);
-        gate.admit("a", FencingTokenTest.parse("9223372036854775808", null));
-        assertThrows(StaleTokenException.class, () -> gate.admit("a", FencingToken.of(Long.MAX_VALUE)));
+    void limitsItsFences() {
+        for (int i = 0; i <= 100_000; i++) {
+            gate.admit(Integer.toString(i), NEW);
+        }
+        gate.admit("0", OLD);
+    }
+
+    @Test
+    void invalidNameIsABadRequest() {
+        assertEquals(400, assertThrows(FencingException.class, () -> gate.enter("", NEW)).httpStatus());
     }
 
     @Test

@@ -5,109 +5,83 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.github.lockd.LockdClient;
+import io.github.lockd.TokenStatus;
 import io.github.lockd.UnavailableException;
-import java.lang.reflect.Proxy;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
-import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 
+/** Tests the queries of both {@link Holders} and {@link Gate}. */
 class HoldersTest {
-    private final List<List<?>> queries = new ArrayList<>();
-    private Set<Long> current = Set.of(1L, 2L);
-    /** Runs once, between the evaluation of the next query and its response. */
-    private Callable<?> beforeResponse = () -> null;
+    private Set<Long> held = Set.of(2L);
 
-    private final LockdClient client = (LockdClient) Proxy.newProxyInstance(
-            LockdClient.class.getClassLoader(), new Class<?>[] {LockdClient.class}, (proxy, method, args) -> {
-                assertEquals("validTokens licenses", method.getName() + " " + args[0]);
-                return validTokens((List<?>) args[1]);
-            });
-    private final Holders holders = new Holders(client, "licenses");
-
-    private List<?> validTokens(List<?> tokens) throws Exception {
-        queries.add(tokens);
-        List<?> valid = tokens.stream().filter(current::contains).toList();
-        Callable<?> action = beforeResponse;
-        beforeResponse = () -> null;
-        action.call();
-        return valid;
+    private static List<Consumer<FencingToken>> guards(FakeCluster cluster) {
+        Gate gate = new Gate(cluster.client());
+        return List.of(new Holders(cluster.client(), "pool")::admit, token -> gate.admit("pool", token),
+                token -> gate.enter("pool", token).close());
     }
 
-    private void admit(long token) {
-        holders.admit(FencingToken.of(token));
+    private static void assertStale(List<Consumer<FencingToken>> guards, FencingToken token) {
+        guards.forEach(guard -> assertThrows(StaleTokenException.class, () -> guard.accept(token)));
     }
 
     @Test
-    void queriesOncePerTokenWithTheNewTokenFirst() {
-        admit(1);
-        admit(2);
-        admit(1);
-        admit(2);
-        assertEquals(List.of(List.of(1L), List.of(2L, 1L)), queries);
-    }
-
-    @Test
-    void rejectsOnlyTheReplacedHolder() {
-        admit(1);
-        admit(2);
-        current = Set.of(1L, 3L);
-        admit(3);
-        admit(1);
-        assertThrows(StaleTokenException.class, () -> admit(2));
-    }
-
-    @Test
-    void checksAgainIfASuccessorWasAdmittedDuringTheQuery() {
-        beforeResponse = () -> {
-            current = Set.of(3L);
-            admit(3);
-            return null;
-        };
-        assertThrows(StaleTokenException.class, () -> admit(2));
-    }
-
-    @Test
-    void admitsHoldersWhoseQueriesOverlap() {
-        beforeResponse = () -> {
-            admit(2);
-            return null;
-        };
-        admit(1);
-        queries.clear();
-        admit(1);
-        admit(2);
-        assertEquals(List.of(), queries);
+    void verifiesEveryRequest() {
+        var guards = guards((name, token) -> {
+            assertEquals("pool", name);
+            return CompletableFuture.completedFuture(held.contains(token) ? TokenStatus.VALID : TokenStatus.STALE);
+        });
+        assertStale(guards, FencingToken.of(1)); // the first request after a restart
+        assertStale(guards, FencingToken.of(9)); // must not raise the fence
+        guards.forEach(guard -> guard.accept(FencingToken.of(2)));
+        held = Set.of(3L, 4L);
+        assertStale(guards, FencingToken.of(2)); // another process has served 3
+        guards.forEach(guard -> guard.accept(FencingToken.of(3)));
     }
 
     @Test
     void rejectsAnImpossibleTokenWithoutAQuery() {
-        FencingToken token = FencingTokenTest.parse("9223372036854775808", null);
-        assertThrows(StaleTokenException.class, () -> holders.admit(token));
-        assertEquals(List.of(), queries);
+        assertStale(guards(FakeCluster.ALL_VALID), FencingTokenTest.parse("9223372036854775808", null));
     }
 
     @Test
-    void failedQueryCanBeRetried() {
+    void admitsNothingDuringAnOutage() {
         UnavailableException outage = new UnavailableException("no response");
-        beforeResponse = () -> {
-            throw outage;
+        FakeCluster cluster = (name, token) -> CompletableFuture.failedFuture(outage);
+        for (var guard : guards(cluster)) {
+            FencingException e = assertThrows(FencingException.class, () -> guard.accept(FencingToken.of(1)));
+            assertEquals(503, e.httpStatus());
+            assertSame(outage, e.getCause());
+        }
+    }
+
+    @Test
+    void cancelsAQueryThatTimesOut() {
+        var query = new CompletableFuture<TokenStatus>() {
+            @Override
+            public TokenStatus get(long timeout, TimeUnit unit) throws TimeoutException {
+                throw new TimeoutException();
+            }
         };
-        FencingException e = assertThrows(FencingException.class, () -> admit(1));
-        assertEquals(503, e.httpStatus());
-        assertSame(outage, e.getCause());
-        admit(1);
+        for (var guard : guards((name, token) -> query)) {
+            FencingException e = assertThrows(FencingException.class, () -> guard.accept(FencingToken.of(1)));
+            assertEquals(503, e.httpStatus());
+        }
+        assertTrue(query.isCancelled());
     }
 
     @Test
     void preservesAnInterrupt() {
-        beforeResponse = () -> {
-            throw new InterruptedException();
-        };
-        FencingException e = assertThrows(FencingException.class, () -> admit(1));
-        assertTrue(Thread.interrupted());
-        assertEquals(503, e.httpStatus());
+        FakeCluster cluster = (name, token) -> new CompletableFuture<>();
+        for (var guard : guards(cluster)) {
+            Thread.currentThread().interrupt();
+            FencingException e = assertThrows(FencingException.class, () -> guard.accept(FencingToken.of(1)));
+            assertTrue(Thread.interrupted());
+            assertEquals(503, e.httpStatus());
+        }
     }
 }
