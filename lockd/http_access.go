@@ -40,9 +40,6 @@ func (n *node) handler() http.Handler {
 	return tlsmux.Handler(h)
 }
 
-// plaintextMessage is the error text for a request that needs TLS.
-const plaintextMessage = "this port requires TLS: use https://, or pass --cacert to a lockd command"
-
 // requireProtection wraps h so that it serves only encrypted and authenticated requests, apart from
 // probes, metrics and local requests. In a transitional TLS mode, it records the other requests
 // instead of rejecting them.
@@ -57,7 +54,8 @@ func (n *node) requireProtection(h http.Handler) http.Handler {
 		}
 		lacksTLS := usesTLS && r.TLS == nil
 		if lacksTLS && !mode.acceptsPlaintext() {
-			http.Error(w, plaintextMessage, http.StatusBadRequest)
+			w.Header().Set("Upgrade", "TLS/1.3")
+			http.Error(w, "this port requires TLS: use https://", http.StatusBadRequest)
 			return
 		}
 		needsIdentity := !isScrape && !admin.IsPublic(r)

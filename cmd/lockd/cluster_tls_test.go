@@ -52,12 +52,6 @@ func TestHTTPPortWithTLS(t *testing.T) {
 			[]string{"--cacert", ca, "--credential-file", credential},
 			exit.Denied, "received: Bearer secret\n",
 		},
-		{
-			strings.TrimPrefix(tlsServer.URL, "https://"),
-			[]string{"--credential-file", credential},
-			exit.Unavailable,
-			"an untrusted CA",
-		},
 		{strings.Replace(plainServer.URL, "http:", "https:", 1), nil, exit.Unavailable, "without https://"},
 	} {
 		_, stderr, code := runInProcess(t, append(test.flags, "cluster", "status", "--http", test.http)...)

@@ -45,7 +45,8 @@ func (p *program) doctorCommand() *cli.Command {
 		"name", "cluster-name", "data-dir", "initial-cluster", "join", "bootstrap-expect",
 		"listen-client", "listen-raft", "listen-gossip", "listen-http",
 		"advertise-client", "advertise-raft", "advertise-gossip",
-		"tls-cert", "tls-key", "tls-ca", "tls-client-ca", "min-free", "max-connections",
+		"tls-cert", "tls-key", "tls-ca", "tls-client-ca", "access-file", "gossip-key-file",
+		"min-free", "max-connections",
 	)...)
 	return &cli.Command{
 		Name:        "doctor",

@@ -122,7 +122,7 @@ func TestDoctorPreflight(t *testing.T) {
 	}
 	checkFinding(t, "TCP port in use", run(exit.Failure, "--listen-raft", tcpListener.Addr().String()),
 		"ports", doctor.Problem, "is in use: another process is listening")
-	checkFinding(t, "non-local address", run(exit.Failure, "--listen-raft", "192.0.2.1:7401"),
+	checkFinding(t, "non-local address", run(exit.Failure, "--listen-raft", "192.0.2.1:7401", "--insecure"),
 		"ports", doctor.Problem, "does not belong to this host")
 	membersReport := run(0, "--name", "n1",
 		"--initial-cluster", "n1=127.0.0.1:1,n2="+tcpListener.Addr().String()+",n3=127.0.0.1:2")

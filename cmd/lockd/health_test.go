@@ -91,15 +91,20 @@ func TestLocalNodeWithTLS(t *testing.T) {
 		_, _ = w.Write([]byte(r.URL.Path + r.Header.Get("Authorization")))
 	}))
 	t.Cleanup(node.Close)
-	address := node.Listener.Addr().String()
-	stdout, stderr, code := runInProcess(t, "health", "--ready", "--listen-http", address,
+	stdout, stderr, code := runInProcess(t, "health", "--ready", "--tls", "--listen-http", node.Listener.Addr().String(),
 		"--credential-file", clitest.WriteFile(t, "credential", "secret"))
 	if code != 0 || stdout != "/ready" {
 		t.Errorf("health: got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
+	address := clitest.StartCluster(t, 1, func(_ int, c *lockd.Config) {
+		c.ClientTLS, c.NoLoopbackTrust = node.TLS, true
+	}).Addresses(0).HTTP
+	if _, stderr, code = runInProcess(t, "health", "--ready", "--listen-http", address); code != 0 {
+		t.Errorf("health without TLS settings: got exit code %d, stderr: %s", code, stderr)
+	}
 	_, stderr, code = runInProcess(t, "doctor", "--listen-http", address, "--listen-client",
 		"127.0.0.1:0", "--listen-raft", "127.0.0.1:0", "--data-dir", t.TempDir())
-	if code != exit.Unavailable || !strings.Contains(stderr, "pass the CA that signed the node certificates") {
+	if code != exit.Unavailable || !strings.Contains(stderr, "pass the CA certificate") {
 		t.Errorf("doctor: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
 	}
 }

@@ -123,10 +123,10 @@ func TestCommandsFindInstalledNode(t *testing.T) {
 	}
 	h.expect("doctor", anyCode, "1 of 1 voter healthy")
 	h.expect("ls", exit.Denied, "")
-	h.expect("cluster members --cacert ca.pem --http "+a.HTTP, exit.Denied, "anonymous")
+	h.expect("cluster members --cacert ca.pem --http "+a.HTTP, exit.Denied, "certificate or credential required")
 	clitest.GenerateFiles(t, commands, ".", "tls client guest")
 	h.expect("cluster members --cert guest.pem --key guest.key", exit.Denied, "anonymous")
-	h.expect("doctor --config lockd.yaml --listen-http "+a.HTTP, exit.Denied, "anonymous")
+	h.expect("doctor --config lockd.yaml --listen-http "+a.HTTP, exit.Denied, "certificate or credential required")
 
 	h.write("node.key", "")
 	h.expect("cluster members", exit.Denied, "read the local node's key")
@@ -232,4 +232,19 @@ func TestChecksWithoutRunningNode(t *testing.T) {
 	h.expect("doctor -o json", exit.Failure, "RequiresMountsFor="+h.Root)
 	h.write("lockd.env", stopped+"LOCKD_CONFIG="+h.Root+"/missing.yaml")
 	h.expect("doctor", exit.Failure, "nothing was checked")
+}
+
+func TestCheckConfigReportsOpenPortsOfInstalledUnits(t *testing.T) {
+	h := newInstalledHost(t)
+	t.Setenv("LOCKD_INSECURE", "true") // in the operator's shell, which the units do not inherit
+	const node, gateway = "LOCKD_LISTEN_CLIENT=10.0.0.1\n", "LOCKD_LISTEN_REDIS=10.0.0.1\n"
+	h.write("lockd.env", node)
+	h.write("gateway.env", gateway)
+	h.expect("serve --check-config", exit.Usage, "listen_client 10.0.0.1:7400 is open to other hosts without TLS")
+	h.expect("serve --check-config", exit.Usage, "the gateway is not secure")
+	h.write("lockd.env", node+"LOCKD_INSECURE=true\n")
+	h.write("gateway.env", gateway+"LOCKD_INSECURE=true\n")
+	h.expect("serve --check-config", 0, "insecure: true")
+	h.write("lockd.env", "LOCKD_LISTEN_HTTP=10.0.0.1\n")
+	h.expect("serve --check-config", 0, "can use only /health, /ready and /metrics")
 }

@@ -20,6 +20,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/gatewaycmd"
+	"github.com/lockd/lockd/cmd/lockd/internal/installed"
 	"github.com/lockd/lockd/cmd/lockd/internal/service"
 	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
@@ -101,15 +103,34 @@ func runServe(ctx context.Context, c *command.Context) error {
 		return c.UsageErrorf("--stop-at-eof requires --dev")
 	}
 	cfg, tls, err := d.settings.Node()
+	if c.Flags.Bool("check-config") {
+		if gatewayErr := checkInstalledGateway(ctx, c); err != nil || gatewayErr != nil {
+			return exit.Join([]error{err, gatewayErr})
+		}
+		return d.printSettings(c.Stdout)
+	}
 	if err != nil {
 		return err
 	}
 	d.tls = tls
-	if c.Flags.Bool("check-config") {
-		return d.printSettings(c.Stdout)
-	}
 	defer d.serveAsOwner()()
 	return service.WithListenHint(d.run(ctx, cfg))
+}
+
+// checkInstalledGateway checks the security settings of the host's gateway, if the command checks
+// the host's installed node.
+func checkInstalledGateway(ctx context.Context, c *command.Context) error {
+	if unit, _ := c.InstalledUnit(); unit == nil { // LoadSettings has reported the error
+		return nil
+	}
+	notice, err := gatewaycmd.CheckInstalled(ctx, c.Host.Root)
+	if err != nil {
+		return c.UsageErrorf("%s: %v", installed.Gateway, err)
+	}
+	if notice != "" {
+		c.Warnf("%s: %s", installed.Gateway, notice)
+	}
+	return nil
 }
 
 func (d *daemon) printSettings(w io.Writer) error {

@@ -208,6 +208,10 @@ func (c *Client) do(request *http.Request, scheme string, cfg *tls.Config) (*htt
 	if err != nil {
 		return nil, diagnose.HTTPError(request.URL.Host, err)
 	}
+	if response.Header.Get("Upgrade") != "" {
+		_ = response.Body.Close()
+		return nil, diagnose.TLSRequired.Wrap(request.URL.Host, nil)
+	}
 	return response, nil
 }
 

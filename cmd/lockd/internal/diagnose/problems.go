@@ -158,7 +158,7 @@ var (
 		Format: "the HTTP port %s does not support TLS",
 		Cause: "The command has TLS settings or an `https://` address, but the node has no certificate. A port on " +
 			"loopback also has no TLS, unless the node has `--no-loopback-trust`.",
-		Remedy: "omit https:// and the TLS flags, or enable TLS on the node",
+		Remedy: "use the address without https:// and omit the TLS flags, or enable TLS on the node",
 	}
 	HTTPNotListening = &Problem{
 		Code:   exit.Unavailable,

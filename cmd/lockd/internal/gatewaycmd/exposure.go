@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
@@ -120,12 +121,15 @@ func (e exposure) notice() string {
 
 // CheckInstalled checks the security settings of the gateway's systemd unit, without starting it.
 // The error is the reason why that gateway would not start. The notice describes the callers that
-// it would reject by default. Both are empty if no unit is installed. For root, see
+// it would reject by default. Both are empty if the unit has no settings. For root, see
 // [installed.Read].
 func CheckInstalled(ctx context.Context, root string) (notice string, err error) {
 	unit, err := installed.Read(root, installed.Gateway)
-	if unit == nil || err != nil {
-		return "", err
+	switch {
+	case unit == nil || errors.Is(err, fs.ErrNotExist):
+		return "", nil
+	case err != nil:
+		return fmt.Sprintf("not checked: %v", err), nil
 	}
 	e := readExposure(ctx, func(flag string) string { return unit.Get(cmdline.Variable(flag)) })
 	if err := e.check(); err != nil {
