@@ -188,7 +188,10 @@ func replaceFile(path string, content []byte) (err error) {
 }
 
 // Primary returns the ID of the key that is used for encryption.
-func (r *Keyring) Primary() KeyID { return Key(r.ring.GetPrimaryKey()).ID() }
+func (r *Keyring) Primary() KeyID { return r.PrimaryKey().ID() }
+
+// PrimaryKey returns a copy of the key that is used for encryption. The result is secret.
+func (r *Keyring) PrimaryKey() Key { return bytes.Clone(r.ring.GetPrimaryKey()) }
 
 // IDs returns the IDs of all keys, starting with the primary key.
 func (r *Keyring) IDs() []KeyID {

@@ -63,6 +63,7 @@ func commands(base *command.Program) []*cli.Command {
 		p.benchCommand(),
 		p.completionCommand(),
 		p.completeCommand(),
+		p.kubernetesSecretsCommand(),
 		p.manCommand(),
 		p.versionCommand(),
 	}

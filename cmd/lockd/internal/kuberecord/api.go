@@ -75,43 +75,56 @@ type resource struct{ prefix, name string }
 
 var (
 	configMaps   = resource{"/api/v1", "configmaps"}
+	secrets      = resource{"/api/v1", "secrets"}
 	services     = resource{"/api/v1", "services"}
 	statefulSets = resource{"/apis/apps/v1", "statefulsets"}
 )
 
-// An object has the fields of a ConfigMap, and the metadata of any other object.
+// An object has the fields of a ConfigMap, the status of a StatefulSet, and the metadata of any
+// other object.
 type object struct {
 	APIVersion string            `json:"apiVersion"`
 	Kind       string            `json:"kind"`
 	Metadata   metadata          `json:"metadata"`
 	Data       map[string]string `json:"data"`
 	Immutable  bool              `json:"immutable,omitzero"`
+	Status     struct {
+		ReadyReplicas int `json:"readyReplicas"`
+	} `json:"status,omitzero"`
 }
 
 type metadata struct {
-	Name    string    `json:"name"`
-	Created time.Time `json:"creationTimestamp,omitzero"`
+	Name      string    `json:"name"`
+	Namespace string    `json:"namespace,omitempty"`
+	Created   time.Time `json:"creationTimestamp,omitzero"`
 }
 
 func (c *client) get(ctx context.Context, kind resource, name string) (o object, err error) {
+	err = c.read(ctx, kind, name, &o)
+	return o, err
+}
+
+// read decodes an object into result.
+func (c *client) read(ctx context.Context, kind resource, name string, result any) error {
+	var o object
 	text, err := c.send(ctx, http.MethodGet, kind, name, nil)
 	if err == nil {
-		err = json.Unmarshal(text, &o)
+		err = errors.Join(json.Unmarshal(text, &o), json.Unmarshal(text, result))
 	}
 	if err == nil && o.Metadata.Created.IsZero() {
 		err = errors.New("the response is not a Kubernetes object")
 	}
 	if err != nil {
-		return object{}, fmt.Errorf("%s/%s cannot be read from the Kubernetes API: %w", kind.name, name, err)
+		return fmt.Errorf("%s/%s cannot be read from the Kubernetes API: %w", kind.name, name, err)
 	}
-	return o, nil
+	return nil
 }
 
-// apply creates or changes a ConfigMap with server-side apply.
-func (c *client) apply(ctx context.Context, o object, query string) error {
+// apply creates or changes an object with server-side apply.
+func (c *client) apply(ctx context.Context, kind resource, name string, o any, query string) error {
 	body, _ := json.Marshal(o) // never fails
-	if _, err := c.send(ctx, http.MethodPatch, configMaps, o.Metadata.Name+"?"+query, body); err != nil {
-		return fmt.Errorf("configmaps/%s cannot be written to the Kubernetes API: %w", o.Metadata.Name, err)
+	if _, err := c.send(ctx, http.MethodPatch, kind, name+"?"+query, body); err != nil {
+		return fmt.Errorf("%s/%s cannot be written to the Kubernetes API: %w", kind.name, name, err)
 	}
 	return nil
 }

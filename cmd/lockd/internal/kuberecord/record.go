@@ -85,7 +85,7 @@ func (r *Record) Claim(ctx context.Context, id string) error {
 		if _, err := r.check(ctx, c); err != nil {
 			return err
 		}
-		return c.apply(ctx, r.newRecord(claimPrefix+id), "fieldManager=lockd-"+id)
+		return c.apply(ctx, configMaps, r.recordName(), r.newRecord(claimPrefix+id), "fieldManager=lockd-"+id)
 	})
 	if errors.Is(err, errConflict) {
 		return fmt.Errorf("the ConfigMap %s was claimed with another volume", r.recordName())
@@ -98,7 +98,9 @@ func (r *Record) Claim(ctx context.Context, id string) error {
 func (r *Record) Seal(ctx context.Context) error {
 	record := r.newRecord(stateCreated)
 	record.Immutable = true
-	return r.api.withClient(func(c *client) error { return c.apply(ctx, record, "fieldManager=lockd&force=true") })
+	return r.api.withClient(func(c *client) error {
+		return c.apply(ctx, configMaps, r.recordName(), record, "fieldManager=lockd&force=true")
+	})
 }
 
 // newRecord returns the ConfigMap that records state. It has no labels, because GitOps tools would

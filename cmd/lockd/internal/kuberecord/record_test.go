@@ -33,20 +33,20 @@ func object(second int, data string) string {
 // fakeAPI has the objects of one installation. The scenarios in integrations/kubernetes use a real
 // API server.
 type fakeAPI struct {
-	mu      sync.Mutex // guards the fields below
-	objects map[string]string
-	manager string // of the record
+	mu       sync.Mutex // guards the fields below
+	objects  map[string]string
+	managers map[string]string // by path
 }
 
 func (f *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var applied struct{ Data struct{ State string } }
+	var applied struct{ Data json.RawMessage }
 	_ = json.NewDecoder(r.Body).Decode(&applied) // a GET has no body
-	status, text := f.handle(r, applied.Data.State)
+	status, text := f.handle(r, strings.Trim(string(applied.Data), "{}"))
 	w.WriteHeader(status)
 	fmt.Fprint(w, text)
 }
 
-func (f *fakeAPI) handle(r *http.Request, state string) (status int, text string) {
+func (f *fakeAPI) handle(r *http.Request, data string) (status int, text string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	text, manager := f.objects[r.URL.Path], r.URL.Query().Get("fieldManager")
@@ -57,10 +57,10 @@ func (f *fakeAPI) handle(r *http.Request, state string) (status int, text string
 		return http.StatusNotFound, ""
 	case r.Method == http.MethodGet:
 		return http.StatusOK, text
-	case f.manager != "" && f.manager != manager && r.URL.Query().Get("force") != "true":
+	case f.managers[r.URL.Path] != "" && f.managers[r.URL.Path] != manager && r.URL.Query().Get("force") != "true":
 		return http.StatusConflict, ""
 	}
-	f.objects[r.URL.Path], f.manager = object(30, fmt.Sprintf(`"state": %q`, state)), manager
+	f.objects[r.URL.Path], f.managers[r.URL.Path] = object(30, data), manager
 	return http.StatusOK, ""
 }
 
@@ -68,6 +68,7 @@ func (f *fakeAPI) set(path, text string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.objects[path] = text
+	delete(f.managers, path)
 }
 
 func newInstallation() map[string]string {
@@ -76,7 +77,13 @@ func newInstallation() map[string]string {
 
 func start(t *testing.T) (*fakeAPI, *kuberecord.Record) {
 	t.Helper()
-	f := &fakeAPI{objects: newInstallation()}
+	f, api := startAPI(t)
+	return f, kuberecord.New(api, "lockd")
+}
+
+func startAPI(t *testing.T) (*fakeAPI, kuberecord.API) {
+	t.Helper()
+	f := &fakeAPI{objects: newInstallation(), managers: map[string]string{}}
 	server := httptest.NewTLSServer(f)
 	t.Cleanup(server.Close)
 	api := kuberecord.API{Address: server.Listener.Addr().String(), Dir: t.TempDir()}
@@ -86,7 +93,7 @@ func start(t *testing.T) (*fakeAPI, *kuberecord.Record) {
 			t.Fatal(err)
 		}
 	}
-	return f, kuberecord.New(api, "lockd")
+	return f, api
 }
 
 func wantError(t *testing.T, operation string, err error, want string) {
