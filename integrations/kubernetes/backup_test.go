@@ -24,6 +24,7 @@ func TestRestoringPodsDoNotCreateACluster(t *testing.T) {
 		"--set=settings.bootstrap_expect=0": "exec lockd-0 -- lockd cluster init\n",
 		"--set=settings.bootstrap_expect=3": "WARNING",
 		requestRestore:                      "logs --follow lockd-2 --container restore",
+		requestRestore + ",restore.wait=":   "lockd cluster end-wait",
 	} {
 		notes, err := helm(t, "install", "--dry-run=client", "lockd", chart, flag)
 		check.OK(t, err)
@@ -74,7 +75,7 @@ func TestBackupWithEveryValue(t *testing.T) {
 }
 
 func TestBackupWithExistingClaim(t *testing.T) {
-	m := render(t, "lockd", enableBackup, requestRestore, "--set=backup.existingClaim=mine")
+	m := render(t, "lockd", enableBackup, requestRestore, "--set=backup.existingClaim=mine,insecure=true")
 	checkEqual(t, "claims", []string{
 		m.claim.Name,
 		m.cronJob.Spec.JobTemplate.Spec.Template.Spec.Volumes[0].PersistentVolumeClaim.ClaimName,

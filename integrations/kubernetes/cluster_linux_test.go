@@ -2,6 +2,7 @@ package kubernetes_test
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -61,7 +62,8 @@ func (c *cluster) try(script string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-ec", script)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = c.home, append(isolatedEnv(c.home), "PODS="+c.dir), time.Second
-	cmd.Env = append(cmd.Env, "BASH_ENV="+filepath.Join(c.home, "shim"))
+	cmd.Env = append(cmd.Env, "BASH_ENV="+filepath.Join(c.home, "shim"),
+		"PATH="+c.images["lockd:next"]+":"+os.Getenv("PATH"))
 	cmd.Stdin = strings.NewReader(c.name + "." + c.namespace + "\n")
 	return c.cp.output(cmd)
 }
@@ -266,13 +268,15 @@ func (c *cluster) countTransfers(excludedPod string) (sum int) {
 	return sum
 }
 
-func (c *cluster) metrics(name string) ([]byte, error) {
-	dial := c.lab.Dial(c.process(name).host)
-	httpClient := http.Client{Timeout: waitTimeout, Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
+func newHTTPClient(dial func(context.Context, string) (net.Conn, error), config *tls.Config) *http.Client {
+	return &http.Client{Timeout: waitTimeout, Transport: &http.Transport{
+		DisableKeepAlives: true, TLSClientConfig: config,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
 	}}
-	response, err := httpClient.Get("http://127.0.0.1:7403/metrics")
+}
+
+func (c *cluster) metrics(name string) ([]byte, error) {
+	response, err := newHTTPClient(c.lab.Dial(c.process(name).host), nil).Get("http://127.0.0.1:7403/metrics")
 	if err != nil {
 		return nil, err
 	}

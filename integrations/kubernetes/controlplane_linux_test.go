@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -140,6 +141,11 @@ type apiError struct {
 }
 
 func (e *apiError) Error() string { return e.message }
+
+func isNotFound(err error) bool {
+	e, ok := errors.AsType[*apiError](err)
+	return ok && e.status == http.StatusNotFound
+}
 
 // call sends a request and decodes the response into result, unless result is nil.
 func (cp *controlPlane) call(ctx context.Context, method, path string, body []byte, result any) error {

@@ -10,6 +10,7 @@ import (
 
 	core "k8s.io/api/core/v1"
 
+	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -65,6 +66,9 @@ func installAndReinstall(t *testing.T, c *cluster) {
 	c.follow(c.procedure("Install with Helm"))
 	checkEqual(t, "pull secrets", c.object("lockd-0").Spec.ImagePullSecrets,
 		[]core.LocalObjectReference{{Name: "pull"}})
+	accountSecrets, err := c.try("kubectl get serviceaccount lockd-bootstrap -o 'jsonpath={.imagePullSecrets}'")
+	check.OK(t, err)
+	checkEqual(t, "pull secrets of the chart's account, which OpenShift manages", accountSecrets, "")
 	c.createLease()
 	first := c.clusterID()
 	c.run("kubectl exec lockd-1 -- lockd cluster init")
@@ -87,7 +91,8 @@ func installAndReinstall(t *testing.T, c *cluster) {
 	c.mustLockd("lockd-0", "lease acquire kept --try")
 }
 
-// checkRecordPermissions verifies that the token of the pods allows nothing but keeping the record.
+// checkRecordPermissions verifies that the token of the pods allows nothing but keeping the record
+// and the generated Secrets.
 func (c *cluster) checkRecordPermissions() {
 	c.t.Helper()
 	as := "kubectl --as=system:serviceaccount:" + c.namespace + ":"
@@ -96,6 +101,10 @@ func (c *cluster) checkRecordPermissions() {
 		"lockd-bootstrap create configmap other",
 		"lockd-bootstrap get configmaps",
 		"lockd-bootstrap get secrets",
+		"lockd-bootstrap get secret sh.helm.release.v1.lockd.v1",
+		"lockd-bootstrap create secret generic other",
+		"lockd-bootstrap delete secret lockd-client",
+		"default get secret lockd-generated",
 		"lockd-bootstrap annotate configmap lockd-bootstrap a=b",
 		"lockd-bootstrap annotate statefulset lockd a=b",
 		"default get configmap lockd-created",
@@ -113,8 +122,9 @@ func syncManifests(t *testing.T, c *cluster) {
 	c.run(sync + sync)
 	c.waitRollout()
 	c.waitRecord("created")
-	before := c.clusterID()
+	before, secrets := c.clusterID(), c.secret("lockd-generated")
 	c.run(sync + render + "kubectl diff -f -")
+	checkEqual(t, "Secret after a sync", c.secret("lockd-generated"), secrets)
 	checkEqual(t, "cluster after a sync", c.clusterID(), before)
 	checkEqual(t, "type of the stored claim template", c.statefulSet().Spec.VolumeClaimTemplates[0].TypeMeta,
 		load(t, "lockd.yaml").statefulSet.Spec.VolumeClaimTemplates[0].TypeMeta)
@@ -142,6 +152,7 @@ func (c *cluster) addDeployer() string {
 func upgradeFromManualCreation(t *testing.T, c *cluster) {
 	c.addMachines(3)
 	user := c.addDeployer()
+	c.generateSecrets()
 	c.run(helmInstall + user + "--set createCluster=false")
 	c.initCluster()
 	c.createLease()
@@ -160,6 +171,7 @@ func upgradeFromManualCreation(t *testing.T, c *cluster) {
 // upgradeWithoutVolumes applies the manifests to an installation that has neither volumes nor a
 // record.
 func upgradeWithoutVolumes(_ *testing.T, c *cluster) {
+	c.generateSecrets()
 	c.run("helm template lockd packaging/helm/lockd --set createCluster=false | kubectl apply -f -")
 	c.initCluster()
 	const apply = "kubectl apply -k packaging/kubernetes\n"
@@ -176,7 +188,7 @@ func initDuringCreation(t *testing.T, c *cluster) {
 	c.createSecrets()
 	c.apiFault.Store(apiLosesWriteResponses)
 	c.run("kubectl create serviceaccount own\n" + helmInstall +
-		"--set secrets.tls=tls,secrets.gossip=gossip,secrets.access=access,serviceAccount.name=own")
+		"--set " + ownSecrets + ",serviceAccount.name=own")
 	c.waitRecord("claimed by")
 	c.apiFault.Store(apiIsHealthy)
 	var wg sync.WaitGroup
@@ -199,7 +211,7 @@ func crashDuringCreation(_ *testing.T, c *cluster) {
 	c.flags = []string{"--credential-file=/etc/lockd/access/admin.credential"}
 	c.createSecrets()
 	c.apiFault.Store(apiLosesWriteResponses)
-	c.run(helmInstall + "--set secrets.tls=tls,secrets.gossip=gossip,secrets.access=access,openshift=true")
+	c.run(helmInstall + "--set " + ownSecrets + ",openshift=true")
 	c.waitRecord("claimed by")
 	var machines []string
 	for _, name := range c.podNames() {
@@ -230,6 +242,7 @@ func loseVolumeDuringCreation(_ *testing.T, c *cluster) {
 // request, and record it later.
 func initWithoutAPI(_ *testing.T, c *cluster) {
 	c.apiFault.Store(apiIsDown)
+	c.generateSecrets()
 	c.run(helmInstall)
 	c.wantNoCluster("from the Kubernetes API")
 	c.initCluster()

@@ -35,7 +35,7 @@ func TestValuesSelectTheCreation(t *testing.T) {
 
 func TestOnlyTheNodesReceiveTheToken(t *testing.T) {
 	text, err := helmTemplate(t, "lockd", "--values=testdata/everything.yaml", enableBackup, enableGateway,
-		"--set=backup.secrets.credential=own,gateway.secrets.credential=own", requestRestore)
+		"--set=backup.secrets.credential=own,gateway.secrets.tls=own", requestRestore)
 	check.OK(t, err)
 	checkEqual(t, "mounts of the token", strings.Count(text, "mountPath: /var/run/secrets/lockd"), 1)
 	checkEqual(t, "subject is the given account", strings.Contains(text, `ServiceAccount, name: "locker"`), true)

@@ -2,6 +2,7 @@ package kubernetes_test
 
 import (
 	"bufio"
+	"crypto/tls"
 	"io"
 	"net"
 	"strings"
@@ -11,13 +12,10 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 )
 
-// addGateway enables the gateway for a cluster with TLS and access rules. It acquires a lock
-// through one gateway pod and releases it through the other.
+// addGateway enables the gateway for a default installation. It acquires a lock through one
+// gateway pod and releases it through the other.
 func addGateway(t *testing.T, c *cluster) {
-	c.flags = []string{"--credential-file=/etc/lockd/access/admin.credential"}
-	c.createSecrets()
-	c.run("kubectl create secret generic own --from-literal=credential=" + adminCredential)
-	c.install("--set secrets.tls=tls,secrets.access=access,gateway.secrets.credential=own")
+	c.install("")
 	revision := c.statefulSet().Status.UpdateRevision
 	c.follow(c.procedure("Gateway"))
 	checkEqual(t, "revision of the StatefulSet", c.statefulSet().Status.UpdateRevision, revision)
@@ -25,7 +23,7 @@ func addGateway(t *testing.T, c *cluster) {
 	names, err := c.try("kubectl get pods --selector app.kubernetes.io/name=lockd-gateway --output name")
 	check.OK(t, err)
 	pods := strings.Fields(strings.ReplaceAll(names, "pod/", ""))
-	const auth = "AUTH " + adminCredential
+	auth := "AUTH " + string(c.secret("lockd-client")["credential"])
 	if reply := c.redis(pods[0], "SET job me NX"); !strings.HasPrefix(reply, "-NOAUTH") {
 		t.Errorf("SET without a credential: got %q, want NOAUTH", reply)
 	}
@@ -38,6 +36,9 @@ func (c *cluster) redis(pod string, commands ...string) (reply string) {
 	c.t.Helper()
 	conn, err := c.lab.Dial(0)(c.t.Context(), net.JoinHostPort(c.lab.Addr(c.process(pod).host).String(), "7379"))
 	check.OK(c.t, err)
+	config := c.clientTLS()
+	config.ServerName = "lockd-gateway." + c.namespace + ".svc"
+	conn = tls.Client(conn, config)
 	defer func() { _ = conn.Close() }()
 	check.OK(c.t, conn.SetDeadline(time.Now().Add(waitTimeout)))
 	replies := bufio.NewReader(conn)

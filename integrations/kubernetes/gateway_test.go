@@ -88,8 +88,8 @@ func TestGatewayPorts(t *testing.T) {
 func TestGatewayRejectsInconsistentValues(t *testing.T) {
 	for values, want := range map[string]string{
 		"gateway.redis.enabled=false,gateway.kubernetes.enabled=false": "requires gateway.redis.enabled or",
-		"gateway.secrets.clientCA=ca":                                  "requires gateway.secrets.tls",
-		"gateway.secrets.certificate=identity":                         "requires secrets.tls",
+		"insecure=true,gateway.secrets.clientCA=ca":                    "requires gateway.secrets.tls",
+		"insecure=true,gateway.secrets.certificate=identity":           "requires secrets.tls",
 		"secrets.tls=nodes,gateway.secrets.tls=nodes":                  "full control",
 		"secrets.tls=nodes,gateway.secrets.certificate=nodes":          "full control",
 		`gateway.podLabels.app\.kubernetes\.io/name=lockd`:             "part of the selector",
@@ -102,7 +102,7 @@ func TestGatewayRejectsInconsistentValues(t *testing.T) {
 }
 
 func TestNodesVerifyTheGatewayCertificate(t *testing.T) {
-	const certificate = "--set=secrets.tls=nodes,secrets.access=rules,gateway.secrets.certificate=identity"
+	const certificate = "--set=insecure=true,secrets.tls=nodes,secrets.access=rules,gateway.secrets.certificate=id"
 	for values, want := range map[string][]string{
 		"gateway.replicas=1":                                  {"/etc/lockd/tls/ca.crt", "optional-client-cert"},
 		"env[0].name=LOCKD_TLS_MODE,env[0].value=prefer":      {"/etc/lockd/tls/ca.crt", "prefer"},

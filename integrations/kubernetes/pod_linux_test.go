@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
@@ -334,7 +335,6 @@ func (k *kubelet) expandCommand(p *pod, c core.Container, imageEnv []string) (en
 func (k *kubelet) createVolume(ctx context.Context, p *pod, c container, v core.Volume) (dir string, err error) {
 	dir = c.Root + "-" + v.Name
 	var claim core.PersistentVolumeClaim
-	var secret core.Secret
 	var projected map[string]string
 	switch {
 	case v.PersistentVolumeClaim != nil:
@@ -342,7 +342,9 @@ func (k *kubelet) createVolume(ctx context.Context, p *pod, c container, v core.
 			nil, &claim)
 		dir = filepath.Join(k.dir, "volume-"+claim.Spec.VolumeName)
 	case v.Secret != nil:
-		err = k.cp.call(ctx, http.MethodGet, k.path("secrets/"+v.Secret.SecretName), nil, &secret)
+		if _, err := os.Stat(dir); err == nil { // another container of the pod has mounted it
+			return dir, nil
+		}
 	case v.Projected != nil:
 		projected, err = k.project(ctx, p, v.Projected)
 	}
@@ -351,17 +353,50 @@ func (k *kubelet) createVolume(ctx context.Context, p *pod, c container, v core.
 	for name, text := range projected {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o640))
 	}
-	for key, data := range secret.Data {
-		if items := v.Secret.Items; items != nil {
+	if v.Secret == nil || err != nil {
+		return dir, err
+	}
+	err = k.writeSecret(ctx, dir, v.Secret)
+	if isNotFound(err) && v.Secret.Optional != nil && *v.Secret.Optional {
+		k.wg.Go(func() { k.writeSecretLater(ctx, dir, v.Secret) })
+		return dir, nil
+	}
+	return dir, err
+}
+
+// writeSecretLater fills the volume of an optional Secret when that Secret has been created.
+func (k *kubelet) writeSecretLater(ctx context.Context, dir string, source *core.SecretVolumeSource) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(2 * time.Second):
+		}
+		if err := k.writeSecret(ctx, dir, source); !isNotFound(err) && ctx.Err() == nil {
+			k.report(err)
+			return
+		}
+	}
+}
+
+// writeSecret writes the files of a Secret. A real kubelet does that atomically. Here, access.yaml
+// is last, because a pod starts when it has that file.
+func (k *kubelet) writeSecret(ctx context.Context, dir string, source *core.SecretVolumeSource) error {
+	var secret core.Secret
+	err := k.cp.call(ctx, http.MethodGet, k.path("secrets/"+source.SecretName), nil, &secret)
+	for _, key := range slices.Backward(slices.Sorted(maps.Keys(secret.Data))) {
+		name := key
+		if items := source.Items; items != nil {
 			i := slices.IndexFunc(items, func(item core.KeyToPath) bool { return item.Key == key })
 			if i < 0 {
 				continue
 			}
-			key = items[i].Path
+			name = items[i].Path
 		}
-		err = errors.Join(err, os.WriteFile(filepath.Join(dir, key), data, os.FileMode(*v.Secret.DefaultMode)))
+		path := filepath.Join(dir, name)
+		err = errors.Join(err, os.WriteFile(path, secret.Data[key], os.FileMode(*source.DefaultMode)))
 	}
-	return dir, err
+	return err
 }
 
 // project returns the files of a projected volume.

@@ -15,14 +15,10 @@ import (
 // onlyManualBackups suspends the schedule, so that the scenario decides when a backup is taken.
 const onlyManualBackups = "--set 'backup.enabled=true,backup.schedule=0 0 30 2 *'"
 
-// backUpAndRestore restores a backup of the CronJob into a running cluster that has TLS and access
-// rules, and rolls the release back.
+// backUpAndRestore restores a backup of the CronJob into a running cluster, and rolls the
+// release back.
 func backUpAndRestore(t *testing.T, c *cluster) {
-	c.flags = []string{"--credential-file=/etc/lockd/access/admin.credential"}
-	c.createSecrets()
-	c.run("kubectl create secret generic own --from-literal=credential=" + adminCredential)
-	c.install(onlyManualBackups + " --set backup.keep=2,backup.secrets.credential=own " +
-		"--set secrets.tls=tls,secrets.gossip=gossip,secrets.access=access")
+	c.install(onlyManualBackups + " --set backup.keep=2")
 	c.backUp("first")
 	c.mustLockd("lockd-0", "lease acquire other")
 	c.backUp("second")
@@ -55,6 +51,8 @@ func backUpAndRestore(t *testing.T, c *cluster) {
 	if out := c.mustLockd("lockd-0", "ls"); strings.Contains(out, "after/backup") {
 		t.Errorf("the restored cluster has a lease from after the backup: %s", out)
 	}
+	c.run(c.procedure("Restore a backup")[2])
+	c.mustLockd("lockd-1", "lease acquire after/embargo --wait 1m")
 	c.wantFailure("helm upgrade lockd packaging/helm/lockd --reuse-values --set restore.snapshot=other.snap",
 		"also change restore.id")
 
@@ -106,7 +104,6 @@ func restoreLocalFile(t *testing.T, c *cluster) {
 	c.createLease()
 	before := c.clusterID()
 	save := c.procedure("Save a backup to a local file")[0]
-	save = "PATH=" + c.images["lockd:next"] + ":$PATH\n" + save
 	c.run(save)
 	saved := check.Read(t, c.home+"/lockd.snap")
 	c.wantFailure(strings.ReplaceAll(save, "lockd-0", "lockd-9"), "lockd-9")
@@ -130,7 +127,7 @@ func (c *cluster) restoreBackup() {
 func (c *cluster) completeRestore() {
 	c.t.Helper()
 	c.waitLog("lockd-2", "the snapshot is valid")
-	c.follow(c.procedure("Restore a backup")[1:])
+	c.run(c.procedure("Restore a backup")[1])
 }
 
 // backUp runs the CronJob once.

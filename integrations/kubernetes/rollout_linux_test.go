@@ -12,7 +12,6 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/buildinfo"
-	"github.com/lockd/lockd/internal/test/releases"
 )
 
 const rejectedUpgrade = "restarting lockd-2 would remove the quorum"
@@ -155,6 +154,7 @@ func rollBackBadUpgrades(t *testing.T, c *cluster) {
 func upgradeAsRestrictedUser(_ *testing.T, c *cluster) {
 	user := c.addDeployer()
 	c.wantFailure(helmInstall+user, "forbidden")
+	c.generateSecrets()
 	manual := c.procedure("Create the cluster manually")
 	c.run(strings.Replace(manual[0], "helm ", "helm "+user, 1))
 	c.wantNoCluster("no cluster was found: ")
@@ -173,30 +173,33 @@ func upgradeAsRestrictedUser(_ *testing.T, c *cluster) {
 
 // upgradeFromRelease upgrades the chart and the image of the latest release, and rolls them back.
 func upgradeFromRelease(t *testing.T, c *cluster) {
-	all := releases.All(t)
-	latest := all[len(all)-1]
-	source := checkOutRelease(t, latest)
-	c.images["lockd:"+latest.Version] = buildImage(t, source, "./cmd/lockd")
+	old, latest := c.addLatestRelease()
 	check.OK(t, os.WriteFile(filepath.Join(c.home, "values.yaml"), []byte(`
 settings: {log_format: json}
 env: [{name: OTEL_SERVICE_NAME, value: locks}]
 podAnnotations: {example.org/team: platform}
 `), 0o600))
-	c.run("helm install lockd " + source + "/packaging/helm/lockd --values values.yaml")
+	c.run("helm install lockd " + old + " --values values.yaml")
 	c.waitRollout()
 	c.monitorQuorum()
 	c.createLease()
 
+	for _, flag := range []string{"", "--reuse-values", "--reset-values"} {
+		c.wantFailure("helm upgrade lockd packaging/helm/lockd "+flag, "add --set insecure=true")
+	}
+
 	// The pinned version allows the rollback below.
-	upgrade := fmt.Sprint("helm upgrade lockd packaging/helm/lockd --reuse-values --set settings.max_cluster_version=",
-		latest.ClusterVersion)
+	upgrade := fmt.Sprint(strings.TrimSpace(c.procedure("Upgrade an open release")[0]),
+		" --set settings.max_cluster_version=", latest.ClusterVersion)
 	machine := c.killMachineOf("lockd-0")
 	c.waitTwoReady()
 	c.wantFailure(upgrade, rejectedUpgrade)
 	c.startMachine(machine)
 	c.waitRollout()
+	stop := c.startLoad()
 	c.run(upgrade)
 	c.waitRollout()
+	check.OK(t, stop())
 	checkEqual(t, "image", c.object("lockd-0").Spec.Containers[0].Image, "lockd:"+buildinfo.Number)
 	c.checkLease("lockd-0")
 

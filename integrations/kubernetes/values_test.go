@@ -92,7 +92,7 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		"lockd --set=restore.id=1":                                              "requires restore.snapshot",
 		"lockd --set=restore.snapshot=a,restore.id=../b":                        "id",
 		"lockd --set=backup.storage.accessMode=ReadWriteOnce " + requestRestore: "ReadWriteMany",
-		"lockd --set=secrets.tls=a,secrets.access=b " + enableBackup:            "requires backup.secrets.credential",
+		"lockd --set=" + ownSecrets + " " + enableBackup:                        "requires backup.secrets.credential",
 		"a.b": "no dots",
 		"lockd --namespace=" + strings.Repeat("n", 58): "shorter",
 	} {
@@ -107,10 +107,7 @@ func TestChartAcceptsValuesAsTyped(t *testing.T) {
 	m := render(t, "lockd", "--set=storage.size=10GiB,shareMachines=true,global.team=shop", "--set-string=replicas=5",
 		`--set-json=image.tag=20261226,replaceAfter=600,env=[{"name":"N","value":10000000},{"name":"B","value":false}]`)
 	pod := m.statefulSet.Spec.Template.Spec
-	env := map[string]string{}
-	for _, v := range pod.Containers[0].Env {
-		env[v.Name] = v.Value
-	}
+	env := envOf(pod)
 	checkEqual(t, "values", []string{
 		pod.Containers[0].Image, env["LOCKD_REPLACE_AFTER"], env["N"], env["B"], env["LOCKD_DECLARED_SIZE"],
 		m.statefulSet.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String(),

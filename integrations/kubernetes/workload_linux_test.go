@@ -24,15 +24,23 @@ func (c *cluster) checkLease(pod string) {
 	}
 }
 
-// startLoad repeatedly acquires and releases a lock in the background. The returned function stops
-// the load and returns the first error.
-func (c *cluster) startLoad() (stop func() error) {
+// clientConfig returns the configuration of an application, with the clients' Secret if it exists.
+func (c *cluster) clientConfig() client.Config {
 	config := client.Config{Dial: c.dial, TTL: time.Minute, RequestTimeout: time.Minute}
 	for _, name := range c.podNames() {
 		config.Endpoints = append(config.Endpoints,
 			fmt.Sprintf("%s.%s.%s.svc:7400", name, c.name, c.namespace))
 	}
-	lockClient, err := client.New(config)
+	if secret := c.secret(c.name + "-client"); secret != nil {
+		config.TLS, config.Credential = c.clientTLS(), secret["credential"]
+	}
+	return config
+}
+
+// startLoad repeatedly acquires and releases a lock in the background. The returned function stops
+// the load and returns the first error.
+func (c *cluster) startLoad() (stop func() error) {
+	lockClient, err := client.New(c.clientConfig())
 	check.OK(c.t, err)
 	ctx, done, result := c.t.Context(), make(chan struct{}), make(chan error, 1)
 	go func() { result <- errors.Join(lockUntil(c.t, lockClient, done), lockClient.Close(ctx)) }()

@@ -61,6 +61,8 @@ rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [lockd-bootstrap], verbs: [get]}
   - {apiGroups: [""], resources: [services], resourceNames: [lockd], verbs: [get]}
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [lockd], verbs: [get]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [lockd-generated], verbs: [get, create, patch]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [lockd-client], verbs: [get, create, patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -94,7 +96,7 @@ metadata:
     app.kubernetes.io/instance: lockd
     app.kubernetes.io/name: lockd
   annotations:
-    checksum/pod-template: 5a418ffbd76710a27cbf29ec9ae33fa008af1c4f46b304fa5f91c7b16c99d494
+    checksum/pod-template: 645e7c6efaf0edf0113e979acd98e8efde9c749136c1ebda04846dfc01543f73
 spec:
   serviceName: lockd
   replicas: 3
@@ -109,6 +111,8 @@ spec:
       labels:
         app.kubernetes.io/instance: lockd
         app.kubernetes.io/name: lockd
+      annotations:
+        kubectl.kubernetes.io/default-container: lockd
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # service link variables could collide with LOCKD_* settings
@@ -137,6 +141,86 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
+      initContainers:
+        - name: secrets
+          image: "lockd:0.6.0"
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+            - name: LOCKD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: LOCKD_CLUSTER_NAME
+              value: lockd.$(POD_NAMESPACE)
+            - name: LOCKD_DATA_DIR
+              value: /var/lib/lockd/data
+            - name: LOCKD_LISTEN_CLIENT
+              value: :7400
+            - name: LOCKD_LISTEN_RAFT
+              value: :7401
+            - name: LOCKD_LISTEN_GOSSIP
+              value: '[$(POD_IP)]:7402'
+            - name: LOCKD_LISTEN_HTTP
+              value: 127.0.0.1:7403
+            - name: LOCKD_ADVERTISE_CLIENT
+              value: $(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc:7400
+            - name: LOCKD_ADVERTISE_RAFT
+              value: $(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc:7401
+            - name: LOCKD_JOIN
+              value: lockd.$(POD_NAMESPACE).svc:7402
+            - name: LOCKD_BOOTSTRAP_RECORD
+              value: lockd
+            - name: LOCKD_DECLARED_SIZE
+              value: "3"
+            - name: LOCKD_REPLACE_AFTER
+              value: 1m
+            - name: LOCKD_PROTECT_QUORUM
+              value: "true"
+            - name: LOCKD_TLS_CERT
+              value: /etc/lockd/tls/tls.crt
+            - name: LOCKD_TLS_KEY
+              value: /etc/lockd/tls/tls.key
+            - name: LOCKD_TLS_CA
+              value: /etc/lockd/tls/ca.crt
+            - name: LOCKD_CACERT
+              value: /etc/lockd/tls/ca.crt
+            - name: LOCKD_SERVER_NAME
+              value: $(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc
+            - name: LOCKD_GOSSIP_KEY_FILE
+              value: /etc/lockd/gossip/gossip.key
+            - name: LOCKD_ACCESS_FILE
+              value: /etc/lockd/access/access.yaml
+            - name: LOCKD_CREDENTIAL_FILE
+              value: /etc/lockd/access/admin.credential
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: "1"
+              memory: 1Gi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          args:
+            - kubernetes-secrets
+            - "lockd"
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/lockd}
+            - {name: access, mountPath: /etc/lockd/access, readOnly: true}
+            - {name: gossip, mountPath: /etc/lockd/gossip, readOnly: true}
+            - {name: tls, mountPath: /etc/lockd/tls, readOnly: true}
+            - {name: lockd-bootstrap, mountPath: /var/run/secrets/lockd, readOnly: true}
       containers:
         - name: lockd
           image: "lockd:0.6.0"
@@ -181,6 +265,22 @@ spec:
               value: 1m
             - name: LOCKD_PROTECT_QUORUM
               value: "true"
+            - name: LOCKD_TLS_CERT
+              value: /etc/lockd/tls/tls.crt
+            - name: LOCKD_TLS_KEY
+              value: /etc/lockd/tls/tls.key
+            - name: LOCKD_TLS_CA
+              value: /etc/lockd/tls/ca.crt
+            - name: LOCKD_CACERT
+              value: /etc/lockd/tls/ca.crt
+            - name: LOCKD_SERVER_NAME
+              value: $(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc
+            - name: LOCKD_GOSSIP_KEY_FILE
+              value: /etc/lockd/gossip/gossip.key
+            - name: LOCKD_ACCESS_FILE
+              value: /etc/lockd/access/access.yaml
+            - name: LOCKD_CREDENTIAL_FILE
+              value: /etc/lockd/access/admin.credential
           ports:
             - {name: client, containerPort: 7400}
             - {name: raft, containerPort: 7401}
@@ -218,9 +318,15 @@ spec:
             readOnlyRootFilesystem: true
           volumeMounts:
             - {name: data, mountPath: /var/lib/lockd}
+            - {name: access, mountPath: /etc/lockd/access, readOnly: true}
+            - {name: gossip, mountPath: /etc/lockd/gossip, readOnly: true}
+            - {name: tls, mountPath: /etc/lockd/tls, readOnly: true}
             - {name: lockd-bootstrap, mountPath: /var/run/secrets/lockd, readOnly: true}
       volumes:
-        - name: lockd-bootstrap # unlike the automatic mount, only for the lockd container
+        - {name: access, secret: {secretName: "lockd-generated", defaultMode: 288, optional: true}} # 0440
+        - {name: gossip, secret: {secretName: "lockd-generated", defaultMode: 288, optional: true}} # 0440
+        - {name: tls, secret: {secretName: "lockd-generated", defaultMode: 288, optional: true}} # 0440
+        - name: lockd-bootstrap # unlike the automatic mount, only for the chart's containers
           projected:
             sources:
               - serviceAccountToken: {path: token, expirationSeconds: 3600}
@@ -229,7 +335,9 @@ spec:
   volumeClaimTemplates: # immutable
     - apiVersion: v1 # the API server adds the type, which Argo CD would report as a difference
       kind: PersistentVolumeClaim
-      metadata: {name: data}
+      metadata:
+        name: data
+        annotations: {lockd.dev/secrets: generated} # if an update is forbidden, see "Upgrade an open release" in docs/kubernetes.md
       spec:
         accessModes: [ReadWriteOnce]
         resources:

@@ -22,6 +22,10 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: LOCKD_ENDPOINTS, value: "lockd-0.lockd:7400,lockd-1.lockd:7400,lockd-2.lockd:7400"}
+            - {name: LOCKD_CACERT, value: /etc/lockd/ca.crt}
+            - {name: LOCKD_CREDENTIAL_FILE, value: /etc/lockd/credential}
+          volumeMounts: [{name: lockd, mountPath: /etc/lockd, readOnly: true}]
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
+      volumes: [{name: lockd, secret: {secretName: lockd-client}}]

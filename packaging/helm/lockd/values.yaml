@@ -11,7 +11,8 @@ imagePullSecrets: [] # the same as image.pullSecrets
 replicas: 3
 
 # Create the cluster at the first installation, and never again; see docs/kubernetes.md. With false,
-# the pods wait for "lockd cluster init", and the chart contains no RBAC objects or API token.
+# the pods wait for "lockd cluster init" and for their Secrets, and the chart contains no RBAC objects
+# or API token.
 createCluster: true
 
 # Allow multiple lockd pods on one Kubernetes node. If that node fails, the cluster can lose quorum.
@@ -49,7 +50,12 @@ settings: {}
 env: []
 envFrom: []
 
-# Names of existing Secrets.
+# Generate no Secrets, and let the nodes and the gateway run without encryption or authentication.
+# Any pod that reaches them can then control every lock. The secrets below still apply.
+insecure: false
+
+# Names of existing Secrets. If none is set, the pods generate NAME-generated, and NAME-client for
+# applications. Otherwise set all three; settings.tls_client_ca can take the place of access.
 secrets:
   tls: "" # must contain tls.crt, tls.key and ca.crt
   gossip: "" # must contain gossip.key
@@ -66,7 +72,8 @@ service: {annotations: {}}
 
 # With createCluster, the nodes mount this account's token, and the chart lets it record the cluster.
 # If no account is set, they then get their own, NAME-bootstrap. The Role also lets the account read
-# the release's StatefulSet, Service and ConfigMap. Only the lockd container mounts the token.
+# the release's StatefulSet, Service and ConfigMap, and read and write the generated Secrets, so do not
+# share the account with applications. Only the chart's own containers mount the token.
 serviceAccount:
   create: false
   name: "" # with create, defaults to the name of the StatefulSet
@@ -112,7 +119,7 @@ backup:
     className: ""
     accessMode: ReadWriteMany # or ReadWriteOnce, which restore.snapshot cannot use
   existingClaim: "" # a PersistentVolumeClaim to use instead
-  # Names of existing Secrets. With access rules, the identity needs the admin permission.
+  # Names of existing Secrets, for your own access rules. The identity needs the admin permission.
   secrets:
     credential: "" # must contain credential
     certificate: "" # must contain tls.crt and tls.key; for nodes with a tls_client_ca
@@ -129,7 +136,7 @@ restore:
   # belong to different clusters. The log then lists the newest file of each.
   snapshot: "" # a file name, or latest
   id: "" # any new name; the restore runs once for each
-  wait: "" # length of the embargo; the default is 10m, and 0 disables it
+  wait: "" # length of the embargo; by default until "lockd cluster end-wait", or 30 days
 
 # A shared gateway for Redis and Kubernetes Lease clients; see docs/gateway.md. It uses the image,
 # service account, security contexts, networkPolicy and podDisruptionBudget values above.
@@ -138,8 +145,8 @@ gateway:
   replicas: 2
   redis: {enabled: true} # port 7379
   kubernetes: {enabled: true} # port 7443
-  # Reject callers without a credential from the access rules. This is implied if the gateway has its
-  # own credential or certificate and secrets.clientCA is not set.
+  # Reject callers without a credential from the access rules. This is implied unless secrets.clientCA
+  # is set, or the gateway is insecure and has no credential or certificate of its own.
   requireCredential: false
   # Names of existing Secrets. The chart rejects the nodes' secrets.tls as tls or certificate,
   # because its key grants full control of the cluster.
@@ -149,8 +156,8 @@ gateway:
   # optional-client-cert, which restarts them. If the nodes have their own tls_client_ca, envFrom or
   # configuration file, the chart does not override it, so set that CA and mode yourself.
   secrets:
-    tls: "" # must contain tls.crt and tls.key; enables TLS for callers
-    clientCA: "" # must contain ca.crt; requires mTLS from callers
+    tls: "" # must contain tls.crt and tls.key; the default is a generated certificate, if the nodes have one
+    clientCA: "" # must contain ca.crt; requires mTLS from callers, which can use the gateway's identity
     credential: "" # must contain credential, the gateway's own credential for the nodes
     certificate: "" # must contain tls.crt and tls.key, the gateway's client certificate; restarts the nodes
   # Allowed ingress sources. "clients" and "http" default to the lists in the top-level allow.

@@ -12,14 +12,18 @@
 
 {{- define "lockd.backupPod" -}}
 {{- $backup := .Values.backup -}}
-{{- $secrets := $backup.secrets | default dict -}}
-{{- if and .Values.secrets.access (not $secrets.credential) (not $secrets.certificate) -}}
+{{- $nodes := include "lockd.secrets" . | fromJson -}}
+{{- $secrets := $backup.secrets | default dict | deepCopy -}}
+{{- if and (include "lockd.hasGeneratedRules" .) (not $secrets.credential) (not $secrets.certificate) -}}
+{{- $_ := set $secrets "credential" $nodes.access -}}
+{{- end -}}
+{{- if and $nodes.access (not $secrets.credential) (not $secrets.certificate) -}}
 {{- fail "backup.enabled with secrets.access requires backup.secrets.credential, for an identity with the admin permission" -}}
 {{- end -}}
-{{- if and $secrets.certificate (not .Values.secrets.tls) -}}
+{{- if and $secrets.certificate (not $nodes.tls) -}}
 {{- fail "backup.secrets.certificate requires secrets.tls, because the nodes do not use TLS" -}}
 {{- end -}}
-{{- $volumes := dict "ca" .Values.secrets.tls "certificate" $secrets.certificate "credential" $secrets.credential -}}
+{{- $volumes := dict "ca" $nodes.tls "certificate" $secrets.certificate "credential" $secrets.credential -}}
 metadata:
   {{- include "lockd.metadata" (dict "root" . "selector" (include "lockd.backupSelector" .) "labels" $backup.podLabels "annotations" $backup.podAnnotations) | nindent 2 }}
 spec:
@@ -58,7 +62,7 @@ spec:
         {{- end }}
   volumes:
     - {name: backup, persistentVolumeClaim: {claimName: {{ include "lockd.backupClaim" . | quote }}}}
-    {{- with include "lockd.secretVolumes" $volumes }}{{ trim . | nindent 4 }}{{ end }}
+    {{- with include "lockd.secretVolumes" (dict "root" . "volumes" $volumes) }}{{ trim . | nindent 4 }}{{ end }}
 {{- end -}}
 
 {{/*
@@ -79,10 +83,7 @@ the pods for as long as the values name the restore, and does nothing once the r
 {{- $nodes := list -}}
 {{- range until (int .Values.replicas) }}{{ $nodes = prepend $nodes (printf "%s-%d" (include "lockd.name" $) .) }}{{ end -}}
 name: restore
-image: {{ include "lockd.image" . | quote }}
-{{- with .Values.image.pullPolicy }}
-imagePullPolicy: {{ . }}
-{{- end }}
+{{ include "lockd.initContainer" . }}
 args:
   - snapshot
   - restore
@@ -105,13 +106,6 @@ args:
   - {{ quote . }}
   {{- end }}
   {{- end }}
-env: {{- include "lockd.env" (dict "defaults" (include "lockd.defaultEnv" .) "env" .Values.env) | trim | nindent 2 }}
-{{- with .Values.envFrom }}
-envFrom: {{- toYaml . | nindent 2 }}
-{{- end }}
-terminationMessagePolicy: FallbackToLogsOnError
-resources: {{- toYaml .Values.resources | nindent 2 }}
-securityContext: {{- include "lockd.containerSecurityContext" . | nindent 2 }}
 volumeMounts:
   {{- include "lockd.volumeMounts" . | nindent 2 }}
   - {name: lockd-backup, mountPath: /var/backups/lockd}

@@ -1,7 +1,7 @@
 {{- define "lockd.defaultEnv" -}}
 {{- $name := include "lockd.name" . -}}
 {{- $domain := printf "%s.$(POD_NAMESPACE).svc" $name -}}
-{{- $secrets := .Values.secrets -}}
+{{- $secrets := include "lockd.secrets" . | fromJson -}}
 - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
 - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
 - {name: LOCKD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -25,6 +25,9 @@
 {{- if include "lockd.protectsQuorum" . }}
 - {name: LOCKD_PROTECT_QUORUM, value: "true"}
 {{- end }}
+{{- if .Values.insecure }}
+- {name: LOCKD_INSECURE, value: "true"}
+{{- end }}
 {{- if $secrets.tls }}
 - {name: LOCKD_TLS_CERT, value: /etc/lockd/tls/tls.crt}
 - {name: LOCKD_TLS_KEY, value: /etc/lockd/tls/tls.key}
@@ -40,6 +43,9 @@
 {{- if $secrets.access }}
 - {name: LOCKD_ACCESS_FILE, value: /etc/lockd/access/access.yaml}
 {{- end }}
+{{- if include "lockd.hasGeneratedRules" . }}
+- {name: LOCKD_CREDENTIAL_FILE, value: /etc/lockd/access/admin.credential} # for kubectl exec
+{{- end }}
 {{- end -}}
 
 {{/* lockd.clientEnv prints the variables of a client of the nodes. It takes the root and its secrets. */}}
@@ -51,7 +57,10 @@
 {{- end -}}
 - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
 - {name: LOCKD_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
-{{- if .root.Values.secrets.tls }}
+{{- if include "lockd.insecure" .root.Values }}
+- {name: LOCKD_INSECURE, value: "true"}
+{{- end }}
+{{- if (include "lockd.secrets" .root | fromJson).tls }}
 - {name: LOCKD_CACERT, value: /etc/lockd/ca/ca.crt}
 {{- end }}
 {{- if .secrets.certificate }}

@@ -8,15 +8,21 @@
 {{- if not $ports -}}
 {{- fail "gateway.enabled requires gateway.redis.enabled or gateway.kubernetes.enabled" -}}
 {{- end -}}
-{{- $secrets := $values.secrets | default dict -}}
+{{- $nodes := include "lockd.secrets" . | fromJson -}}
+{{- $generated := include "lockd.generatedSecret" . -}}
+{{- $secrets := $values.secrets | default dict | deepCopy -}}
+{{- if and $nodes.tls (ne $nodes.tls $generated) (has $nodes.tls (list $secrets.tls $secrets.certificate)) -}}
+{{- fail "gateway.secrets must not use secrets.tls: the nodes' key grants full control of the cluster" -}}
+{{- end -}}
+{{- $isInsecure := or (include "lockd.insecure" .Values) (include "lockd.insecure" $values) -}}
+{{- if and (eq (get $nodes "tls") $generated) (not $secrets.tls) (not $isInsecure) -}}
+{{- $_ := set $secrets "tls" $generated -}}
+{{- end -}}
 {{- if and $secrets.clientCA (not $secrets.tls) -}}
 {{- fail "gateway.secrets.clientCA requires gateway.secrets.tls" -}}
 {{- end -}}
-{{- if and $secrets.certificate (not .Values.secrets.tls) -}}
+{{- if and $secrets.certificate (not $nodes.tls) -}}
 {{- fail "gateway.secrets.certificate requires secrets.tls, because the nodes do not use TLS" -}}
-{{- end -}}
-{{- if and .Values.secrets.tls (has .Values.secrets.tls (list $secrets.tls $secrets.certificate)) -}}
-{{- fail "gateway.secrets must not use secrets.tls: the nodes' key grants full control of the cluster" -}}
 {{- end -}}
 {{- $allow := deepCopy .Values.allow -}}
 {{- range $key, $sources := $values.allow -}}
@@ -42,16 +48,8 @@ NOTES.txt shows the warning.
 */}}
 {{- define "lockd.gatewayTrustEnv" -}}
 {{- $secrets := (include "lockd.gateway" . | default "{}" | fromJson).secrets | default dict -}}
-{{- $settings := dict -}}
-{{- range .Values.env -}}
-{{- if hasPrefix "LOCKD_" .name -}}
-{{- $_ := set $settings (trimPrefix "LOCKD_" .name | lower | replace "_" "") .value -}}
-{{- end -}}
-{{- end -}}
-{{- range $key, $value := .Values.settings -}}
-{{- $_ := set $settings (regexReplaceAll "[-_]" (lower $key) "") $value -}}
-{{- end -}}
-{{- $hasRules := or .Values.secrets.access (hasKey $settings "accessfile") -}}
+{{- $settings := include "lockd.settings" .Values | fromJson -}}
+{{- $hasRules := or (include "lockd.secrets" . | fromJson).access (hasKey $settings "accessfile") -}}
 {{- $mayHaveCA := or (hasKey $settings "tlsclientca") (hasKey $settings "config") .Values.envFrom -}}
 {{- if and $secrets.certificate (not $secrets.credential) $hasRules (not $mayHaveCA) -}}
 {{- $mode := get $settings "tlsmode" | toString | lower -}}
@@ -79,6 +77,8 @@ NOTES.txt shows the warning.
 - {name: LOCKD_LISTEN_HTTP, value: "{{ ternary "127.0.0.1" "0.0.0.0" (empty .gateway.allow.http) }}:7404"}
 {{- if .gateway.requireCredential }}
 - {name: LOCKD_REQUIRE_CREDENTIAL, value: "true"}
+{{- else if $secrets.clientCA }}
+- {name: LOCKD_REQUIRE_CREDENTIAL, value: "false"}
 {{- end }}
 {{- if $secrets.tls }}
 - {name: LOCKD_TLS_CERT, value: /etc/lockd/tls/tls.crt}
@@ -96,7 +96,7 @@ NOTES.txt shows the warning.
 {{- $selector := include "lockd.gatewaySelector" $root -}}
 {{- $secrets := $gateway.secrets -}}
 {{- $volumes := dict -}}
-{{- range $use, $secret := dict "ca" $root.Values.secrets.tls "certificate" $secrets.certificate "credential" $secrets.credential "tls" $secrets.tls "client-ca" $secrets.clientCA -}}
+{{- range $use, $secret := dict "ca" (include "lockd.secrets" $root | fromJson).tls "certificate" $secrets.certificate "credential" $secrets.credential "tls" $secrets.tls "client-ca" $secrets.clientCA -}}
 {{- if $secret }}{{ $_ := set $volumes $use $secret }}{{ end -}}
 {{- end -}}
 metadata:
@@ -163,6 +163,6 @@ spec:
         {{- end }}
       {{- end }}
   {{- with $volumes }}
-  volumes: {{- include "lockd.secretVolumes" . | trim | nindent 4 }}
+  volumes: {{- include "lockd.secretVolumes" (dict "root" $root "volumes" .) | trim | nindent 4 }}
   {{- end }}
 {{- end -}}

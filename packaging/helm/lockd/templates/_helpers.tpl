@@ -159,9 +159,25 @@ place of the value, all fields.
 {{- end }}
 {{- end -}}
 
-{{/* lockd.secretVolumes prints the volumes of a client, from a map of volume names to Secret names. */}}
+{{/*
+lockd.nodePullSecrets adds the pull secrets of the default service account if the nodes have the
+chart's account in its place. That account cannot list them, because OpenShift writes the same field.
+*/}}
+{{- define "lockd.nodePullSecrets" -}}
+{{- with include "lockd.pullSecrets" . }}{{ . }}
+{{- else }}
+{{- if ne (include "lockd.nodeAccountName" .) (include "lockd.serviceAccountName" .) -}}
+{{- with (lookup "v1" "ServiceAccount" .Release.Namespace "default").imagePullSecrets }}{{ toYaml . }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+lockd.secretVolumes prints the volumes of a client. It takes the root, and .volumes, a map of volume
+names to Secret names.
+*/}}
 {{- define "lockd.secretVolumes" -}}
-{{- range $use, $secret := . }}
+{{- range $use, $secret := .volumes }}
 {{- if $secret }}
 - name: {{ $use }}
   secret:
@@ -169,6 +185,12 @@ place of the value, all fields.
     defaultMode: 288 # 0440
     {{- if has $use (list "ca" "client-ca") }}
     items: [{key: ca.crt, path: ca.crt}] # omits any private key, such as the nodes'
+    {{- else if eq $secret (include "lockd.generatedSecret" $.root) }}
+    {{- if eq $use "credential" }}
+    items: [{key: backup.credential, path: credential}]
+    {{- else }}
+    items: [{key: gateway.crt, path: tls.crt}, {key: gateway.key, path: tls.key}]
+    {{- end }}
     {{- end }}
 {{- end }}
 {{- end }}

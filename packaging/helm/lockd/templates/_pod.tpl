@@ -1,6 +1,6 @@
 {{- define "lockd.volumeMounts" -}}
 - {name: data, mountPath: /var/lib/lockd}
-{{- range $use, $secret := .Values.secrets }}
+{{- range $use, $secret := include "lockd.secrets" . | fromJson }}
 {{- if $secret }}
 - {name: {{ $use }}, mountPath: /etc/lockd/{{ $use }}, readOnly: true}
 {{- end }}
@@ -8,17 +8,32 @@
 {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 0 }}{{ end }}
 {{- end -}}
 
+{{/* lockd.initContainer prints the fields that the chart's init containers share. */}}
+{{- define "lockd.initContainer" -}}
+image: {{ include "lockd.image" . | quote }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+env: {{- include "lockd.env" (dict "defaults" (include "lockd.defaultEnv" .) "env" .Values.env) | trim | nindent 2 }}
+{{- with .Values.envFrom }}
+envFrom: {{- toYaml . | nindent 2 }}
+{{- end }}
+terminationMessagePolicy: FallbackToLogsOnError
+resources: {{- toYaml .Values.resources | nindent 2 }}
+securityContext: {{- include "lockd.containerSecurityContext" . | nindent 2 }}
+{{- end -}}
+
 {{- define "lockd.podTemplate" -}}
 {{- $restore := include "lockd.restoreContainer" . -}}
 {{- $selector := include "lockd.selector" . -}}
 {{- $protectsQuorum := include "lockd.protectsQuorum" . -}}
 {{- $keepsRecord := include "lockd.keepsRecord" . -}}
-{{- $secrets := .Values.secrets -}}
-{{- if and $secrets.access (not $secrets.tls) -}}
-{{- fail "secrets.access requires secrets.tls: without certificates, any client could impersonate a node" -}}
-{{- end -}}
+{{- $secrets := include "lockd.secrets" . | fromJson -}}
+{{- $createsSecrets := include "lockd.createsSecrets" . -}}
+{{- $annotations := .Values.podAnnotations | default dict -}}
+{{- if $createsSecrets }}{{ $annotations = merge (deepCopy $annotations) (dict "kubectl.kubernetes.io/default-container" "lockd") }}{{ end -}}
 metadata:
-  {{- include "lockd.metadata" (dict "root" . "labels" .Values.podLabels "annotations" .Values.podAnnotations) | nindent 2 }}
+  {{- include "lockd.metadata" (dict "root" . "labels" .Values.podLabels "annotations" $annotations) | nindent 2 }}
 spec:
   automountServiceAccountToken: false
   enableServiceLinks: false # service link variables could collide with LOCKD_* settings
@@ -58,12 +73,15 @@ spec:
   {{ $key }}: {{ toJson $value }}
   {{- end }}
   {{- end }}
-  {{- with include "lockd.pullSecrets" . }}
+  {{- with include "lockd.nodePullSecrets" . }}
   imagePullSecrets: {{- trim . | nindent 4 }}
   {{- end }}
-  {{- if or .Values.initContainers $restore }}
+  {{- if or .Values.initContainers $createsSecrets $restore }}
   initContainers:
     {{- with .Values.initContainers }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- if $createsSecrets }}
+    - {{ include "lockd.secretsContainer" . | indent 6 | trim }}
+    {{- end }}
     {{- with $restore }}
     - {{ indent 6 . | trim }}
     {{- end }}
@@ -118,7 +136,7 @@ spec:
   volumes:
     {{- range $use, $secret := $secrets }}
     {{- if $secret }}
-    - {name: {{ $use }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288}} # 0440
+    - {name: {{ $use }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288{{ if $createsSecrets }}, optional: true{{ end }}}} # 0440
     {{- end }}
     {{- end }}
     {{- if $restore }}
@@ -126,7 +144,7 @@ spec:
     {{- end }}
     {{- with .Values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
     {{- if $keepsRecord }}
-    - name: lockd-bootstrap # unlike the automatic mount, only for the lockd container
+    - name: lockd-bootstrap # unlike the automatic mount, only for the chart's containers
       projected:
         sources:
           - serviceAccountToken: {path: token, expirationSeconds: 3600}

@@ -13,10 +13,6 @@ metadata:
   name: {{ $account }}
   {{- include "lockd.metadata" (dict "root" .) | nindent 2 }}
 automountServiceAccountToken: false
-{{- /* This account replaces the default one, which can supply the credentials for the image. */}}
-{{- with (lookup "v1" "ServiceAccount" .Release.Namespace "default").imagePullSecrets }}
-imagePullSecrets: {{ toJson . }}
-{{- end }}
 ---
 {{ end -}}
 apiVersion: rbac.authorization.k8s.io/v1
@@ -29,6 +25,10 @@ rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-bootstrap], verbs: [get]}
   - {apiGroups: [""], resources: [services], resourceNames: [{{ $name }}], verbs: [get]}
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
+  {{- if include "lockd.createsSecrets" . }}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "lockd.generatedSecret" . }}], verbs: [get, create, patch]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-client], verbs: [get, create, patch]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -1,5 +1,7 @@
 {{- $name := include "lockd.name" . -}}
 {{- $selector := include "lockd.selector" . -}}
+{{- include "lockd.checkSecurity" . -}}
+{{- include "lockd.checkSecretsKept" . -}}
 {{- $template := include "lockd.podTemplate" . -}}
 {{- $checksum := fromYaml $template | toJson | sha256sum -}}
 {{- include "lockd.checkDataDir" . -}}
@@ -23,7 +25,11 @@ spec:
   volumeClaimTemplates: # immutable
     - apiVersion: v1 # the API server adds the type, which Argo CD would report as a difference
       kind: PersistentVolumeClaim
-      metadata: {name: data}
+      metadata:
+        name: data
+        {{- with include "lockd.claimAnnotations" . }}
+        annotations: {{ . }} # if an update is forbidden, see "Upgrade an open release" in docs/kubernetes.md
+        {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
