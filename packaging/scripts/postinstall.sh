@@ -22,7 +22,8 @@ fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload || true
 if systemctl --quiet is-active lockd-gateway.service; then
-	echo 'The lockd gateway is still running the previous version. Run: systemctl restart lockd-gateway'
+	echo 'The lockd gateway is still running the previous version.'
+	echo 'Follow the upgrade steps in the changelog, and then run: systemctl restart lockd-gateway'
 fi
 # The empty environment makes lockd read the unit's settings instead of the caller's. A failure does
 # not fail the installation, which would block the upgrades of other packages.
