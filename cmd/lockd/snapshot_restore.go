@@ -141,7 +141,7 @@ func (c *cmdContext) printEmbargo(embargo, oldEmbargo, longestTTL time.Duration)
 func (c *cmdContext) warnIfClockUnsynchronized(tokenFloor uint64) {
 	if sync := host.ClockSync(); sync.Known && !sync.Synced && tokenFloor == 0 {
 		c.Infof("warning: this host's clock is not synchronized, and new fencing tokens come from it; check that "+
-			"it is %s, or start two more nodes before the embargo ends", time.Now().UTC().Format(time.RFC3339))
+			"%s is correct, or start two more nodes before the embargo ends", time.Now().UTC().Format(time.RFC3339))
 	}
 }
 

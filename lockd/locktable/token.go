@@ -16,10 +16,9 @@ import (
 //
 // This scheme depends on wall clocks in two ways:
 //
-//   - Clock skew must not make an earlier restore appear to be the later one. The embargo after a
-//     restore (see Incarnate.Wait) provides a margin, because an incarnation issues no tokens until
-//     its embargo has passed. Clocks may therefore differ by almost the length of the embargo.
-//     Without an embargo they must be accurate.
+//   - Clock skew must not make an earlier restore appear to be the later one. The leader therefore
+//     raises the tokens to the median clock of the nodes, also when the embargo after a restore
+//     (see Incarnate.Wait) ends. A majority of the clocks must be accurate.
 //   - TokenSeed rejects a clock that is behind the build time, the time of the last write, or the
 //     time that corresponds to the newest token. The operator must then specify the highest token.
 //

@@ -16,7 +16,7 @@ _OUTCOMES = {
     13: "stale",
     14: "window full",
     15: "invalid",
-    16: "the cluster was restored and does not grant locks yet (embargo)",
+    16: "the cluster was restored and grants no locks until lockd cluster end-wait is run or its embargo ends",
     17: "too many holds",
     18: "too many waits",
     19: "too many waiters",

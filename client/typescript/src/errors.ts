@@ -146,7 +146,7 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   10: ["already-held", "the parent already holds this lock"],
   11: ["wrong-kind", "the lock is in use as another kind"],
   15: ["invalid", "the request is invalid"],
-  16: ["unavailable", "the cluster was restored and is not granting locks yet"],
+  16: ["unavailable", "the cluster was restored and grants no locks until lockd cluster end-wait or the embargo's end"],
   17: ["limit", "the session holds too many locks"],
   18: ["limit", "the session is waiting for too many locks"],
   19: ["limit", "the lock has too many waiters"],
