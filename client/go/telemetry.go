@@ -41,8 +41,8 @@ type telemetry struct {
 	global        trace.TracerProvider
 	untracedUntil atomic.Int64 // monotonic time
 
-	acquired, notAcquired, failed []metric.RecordOption
-	waitSpanOpts                  []trace.SpanStartOption
+	acquired, notAcquired []metric.RecordOption
+	waitSpanOpts          []trace.SpanStartOption
 }
 
 // untracedPeriod is how long the client assumes that tracing stays off. Automatic instrumentation
@@ -82,7 +82,6 @@ func newTelemetry(cfg *Config, queue *callQueue) (*telemetry, error) {
 	t.waitSpanOpts = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient)}
 	t.acquired = outcome(outcomeAcquired)
 	t.notAcquired = outcome(outcomeNotAcquired)
-	t.failed = outcome(outcomeError)
 	return t, errors.Join(errs[:]...)
 }
 
@@ -120,8 +119,8 @@ func (t *telemetry) endWait(
 	case errors.Is(r.err, ErrNotAcquired) && !errors.Is(r.err, ErrDeadlock):
 		outcome, metricOpts = outcomeNotAcquired, t.notAcquired
 	case r.err != nil:
-		outcome, metricOpts = outcomeError, t.failed
-		span.SetStatus(codes.Error, r.err.Error())
+		outcome = outcomeError
+		metricOpts = markFailed(span, waitErrorType(r.err), r.err.Error(), attribute.String("lockd.outcome", outcome))
 	}
 	t.wait.Record(ctx, elapsed.Seconds(), metricOpts...)
 	if !span.IsRecording() {
@@ -136,6 +135,30 @@ func (t *telemetry) endWait(
 			attribute.String("lockd.previous", previous.How.String()),
 		)
 	}
+}
+
+// markFailed gives span an error status and an error.type. It returns the options that add the
+// error.type and labels to the corresponding measurement.
+func markFailed(span trace.Span, errorType, message string, labels ...attribute.KeyValue) []metric.RecordOption {
+	label := attribute.String("error.type", errorType)
+	span.SetAttributes(label)
+	span.SetStatus(codes.Error, message)
+	return []metric.RecordOption{metric.WithAttributes(append(labels, label)...)}
+}
+
+// waitErrorType returns the class of a request's error. Only the caller's cancellation has none.
+func waitErrorType(err error) string {
+	switch {
+	case errors.Is(err, ErrNotAcquired):
+		return "busy"
+	case errors.Is(err, ErrLockLost):
+		return "lost"
+	case errors.Is(err, ErrUnavailable):
+		return "unavailable"
+	case errors.Is(err, ErrInvalid):
+		return "invalid"
+	}
+	return "canceled"
 }
 
 // linkToBlockers links the span of a queued request to the holds for which it waited. The node
@@ -237,24 +260,25 @@ func (t *telemetry) queueHold(l *Lock, cause error) {
 
 // recordHold records a hold that ended at now.
 func (t *telemetry) recordHold(l *Lock, cause error, now time.Time) {
-	if l.req.metered {
-		t.hold.Record(l.req.callerCtx, now.Sub(l.grantedAt).Seconds())
+	span := noSpan
+	if started := t.startHold(l); started != nil {
+		span = started
 	}
-	span := t.startHold(l)
-	if span == nil {
-		return
-	}
+	var metricOpts []metric.RecordOption
 	outcome := l.releaseOptions().Result.Outcome
 	switch b := l.pendingBreak.Load(); {
 	case !errors.Is(cause, ErrReleased):
 		outcome = OutcomeInterrupted
-		span.SetStatus(codes.Error, cause.Error())
+		metricOpts = markFailed(span, "lost", cause.Error())
 	case b != nil: // released within the grace period of a break
-		span.SetStatus(codes.Error, b.cause.Error())
+		metricOpts = markFailed(span, "lost", b.cause.Error())
 	case outcome.Unfinished():
-		span.SetStatus(codes.Error, outcome.String())
+		metricOpts = markFailed(span, outcome.String(), outcome.String())
 	}
-	if outcome != OutcomeUnknown {
+	if l.req.metered {
+		t.hold.Record(l.req.callerCtx, now.Sub(l.grantedAt).Seconds(), metricOpts...)
+	}
+	if outcome != OutcomeUnknown && span.IsRecording() {
 		span.SetAttributes(attribute.String("lockd.outcome", outcome.String()))
 	}
 	span.End(trace.WithTimestamp(now))

@@ -3,13 +3,17 @@ package client_test
 import (
 	"context"
 	"math"
+	"path"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
@@ -71,6 +75,47 @@ func TestSpans(t *testing.T) {
 			links[0].SpanContext.TraceID() != parent.SpanContext().TraceID() ||
 			!slices.Contains(links[0].Attributes, attribute.String("lockd.link", "blocked_by")) {
 			t.Errorf("got links %+v, want one blocked_by link to the holder's hold span", links)
+		}
+	})
+}
+
+func TestFailuresHaveAnErrorType(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		recorder, reader := tracetest.NewSpanRecorder(), sdkmetric.NewManualReader()
+		c := env.newClient("a", func(c *client.Config) {
+			c.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
+			c.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
+		})
+		mustGet[*client.Lock](t)(env.newClient("b").Lock(t.Context(), "b"))
+		_ = c.WithLock(t.Context(), "a", func(ctx context.Context, _ *client.Lock) error {
+			waitCtx, cancel := context.WithCancel(ctx)
+			time.AfterFunc(time.Second, cancel)
+			_, _ = c.Lock(waitCtx, "b")
+			_, err := c.Lock(ctx, "b", client.Slots(2))
+			return err
+		})
+		synctest.Wait()
+		var spans, series []string
+		add := func(list *[]string, name string, attributes attribute.Set) {
+			if errorType, ok := attributes.Value("error.type"); ok {
+				*list = append(*list, name+" "+errorType.AsString())
+				slices.Sort(*list)
+			}
+		}
+		for _, s := range recorder.Ended() {
+			add(&spans, strings.TrimPrefix(s.Name(), "lockd.lock."), attribute.NewSet(s.Attributes()...))
+		}
+		var data metricdata.ResourceMetrics
+		must(t, reader.Collect(t.Context(), &data))
+		for _, m := range data.ScopeMetrics[0].Metrics {
+			histogram, _ := m.Data.(metricdata.Histogram[float64])
+			for _, point := range histogram.DataPoints {
+				add(&series, path.Ext(strings.TrimSuffix(m.Name, ".duration"))[1:], point.Attributes)
+			}
+		}
+		want := []string{"hold failed", "wait canceled", "wait invalid"}
+		if !slices.Equal(spans, want) || !slices.Equal(series, want) {
+			t.Errorf("got spans %q and series %q, want %q", spans, series, want)
 		}
 	})
 }

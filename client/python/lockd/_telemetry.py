@@ -94,14 +94,16 @@ class Wait(_Origin):
         if self._ahead is not None:
             attributes["lockd.queue.ahead"] = self._ahead
         failure = str(result) if isinstance(result, Error) else type(result).__name__
+        error_type = _wait_error_type(result)
 
         def record() -> None:
-            self.span.set_attributes({**attributes, "lockd.outcome": outcome})
+            labels = {"lockd.outcome": outcome}
+            self.span.set_attributes({**attributes, **labels})
             self._link_to_blockers()
             if outcome == "error":
-                self.span.set_status(trace.Status(trace.StatusCode.ERROR, failure))
+                labels |= _mark_failed(self.span, error_type, failure)
             with trace.use_span(self.span):
-                _wait_histogram.record(duration, {"lockd.outcome": outcome})
+                _wait_histogram.record(duration, labels)
             self.span.end(end_time)
 
         _outbox.spans.submit(record)
@@ -127,6 +129,21 @@ class Wait(_Origin):
                 attributes["lockd.blocked_seconds"] = blocker.blocked / wire.SECOND
             if blocker.trace and (ids := _decode(blocker.trace)).is_valid:
                 self.span.add_link(ids, attributes)
+
+
+def _wait_error_type(result: object) -> str:
+    """Return the class of a request's error. A cancellation or an interrupt is not an Exception."""
+    if isinstance(result, Error):
+        return result.kind
+    return "_OTHER" if isinstance(result, Exception) else "canceled"
+
+
+def _mark_failed(span: trace.Span, error_type: str, message: str) -> dict[str, str]:
+    """Give a span an error status and an error.type, and return the label for the measurement."""
+    labels = {"error.type": error_type}
+    span.set_attributes(labels)
+    span.set_status(trace.Status(trace.StatusCode.ERROR, message))
+    return labels
 
 
 def _name_attributes(names: tuple[str, ...]) -> dict[str, Any]:
@@ -252,21 +269,20 @@ def start_hold(grant: Grant) -> None:
 
 def _end_hold(grant: Grant, error: Error | None, result: Result | None, duration: float, end_time: int) -> None:
     span: trace.Span = grant.span or trace.INVALID_SPAN
-    outcome, failure = result.outcome if result else None, None
+    outcome = result.outcome if result else None
+    labels: dict[str, str] = {}
     if isinstance(error, Lost) and not isinstance(error, Yielded):
-        outcome, failure = "interrupted", str(error)
-        if failure != CLOSED_MESSAGE:
+        outcome, labels = "interrupted", _mark_failed(span, "lost", str(error))
+        if str(error) != CLOSED_MESSAGE:
             _lost_counter.add(1)
     elif grant.breaking.done():  # released within the grace period
-        failure = str(grant.breaking.result())
-    elif outcome != "succeeded":
-        failure = outcome
+        labels = _mark_failed(span, "lost", str(grant.breaking.result()))
+    elif outcome in ("failed", "interrupted"):
+        labels = _mark_failed(span, outcome, outcome)
     if outcome:
         span.set_attribute("lockd.outcome", outcome)
-    if failure:
-        span.set_status(trace.Status(trace.StatusCode.ERROR, failure))
     with trace.use_span(span):
-        _hold_histogram.record(duration)
+        _hold_histogram.record(duration, labels)
     span.end(end_time)
 
 

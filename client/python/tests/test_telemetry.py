@@ -84,13 +84,26 @@ class TelemetryTest(ClientTest):
             "lockd.session.id": session.public_id.hex(),
         }
         self.assertEqual(wait.attributes, {**common, "lockd.outcome": "acquired", "lockd.previous": "unknown"})
-        self.assertEqual(hold.attributes, {**common, "lockd.outcome": "interrupted"})
+        self.assertEqual(hold.attributes, {**common, "lockd.outcome": "interrupted", "error.type": "lost"})
         self.assertEqual(holder.trace_id, trace.format_trace_id(parent.trace_id))
         self.assertTrue(all(span.end_time for span in recorder.spans))
         data = reader.get_metrics_data()
         assert data
         names = {m.name for s in data.resource_metrics[0].scope_metrics if s.scope.name == "lockd" for m in s.metrics}
         self.assertEqual(names, {f"lockd.client.lock.{name}" for name in ("wait.duration", "hold.duration", "lost")})
+
+    def test_failures_have_an_error_type(self) -> None:
+        with self.assertRaises(lockd.WrongKind), self.client.lock(self.name):
+            self.other.lock(self.name, slots=2)
+        _outbox.spans.flush()
+        got = [(span.attributes or {}).get("error.type") for span in recorder.spans]
+        self.assertEqual(got, [None, "failed", "invalid"])
+        data = reader.get_metrics_data()
+        assert data
+        found = [metric for scope in data.resource_metrics[0].scope_metrics for metric in scope.metrics]
+        series = [(metric.name, point.attributes) for metric in found for point in metric.data.data_points]
+        self.assertIn(("lockd.client.lock.wait.duration", {"lockd.outcome": "error", "error.type": "invalid"}), series)
+        self.assertIn(("lockd.client.lock.hold.duration", {"error.type": "failed"}), series)
 
     def test_work_is_a_child_of_the_hold(self) -> None:
         names = self.name, self.name + "/second"

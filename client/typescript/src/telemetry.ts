@@ -2,7 +2,7 @@ import { createRequire } from "node:module";
 import { performance } from "node:perf_hooks";
 import type * as otel from "@opentelemetry/api";
 import { ignore } from "./abort.js";
-import { hasCode, type LockdError, LockLostError, messageOf } from "./errors.js";
+import { hasCode, LockdError, LockLostError, messageOf } from "./errors.js";
 import { callLater } from "./real-time.js";
 import type { Result } from "./result.js";
 import type { Blocker, Grant, Mode } from "./views.js";
@@ -145,9 +145,8 @@ class RecordedWait implements WaitSpan {
   }
 
   failed(error: unknown): void {
-    const code = this.#recorder.api.SpanStatusCode.ERROR;
     if (hasCode(error, "not-acquired")) this.#end("not_acquired", ignore);
-    else this.#end("error", (span) => span.setStatus({ code, message: messageOf(error) }));
+    else this.#end("error", ignore, () => markFailed(this.#recorder.api, this.#span, waitErrorType(error), error));
   }
 
   startHold(token: number, session: TracedSession): HoldSpan | undefined {
@@ -164,12 +163,12 @@ class RecordedWait implements WaitSpan {
     });
   }
 
-  #end(outcome: string, describe: (span: otel.Span) => void): void {
+  #end(outcome: string, describe: (span: otel.Span) => void, markFailure?: () => otel.Attributes): void {
     if (this.#ended) return;
     this.#ended = true;
     const span = this.#span;
     isolated(() => {
-      const attributes = { "lockd.outcome": outcome };
+      const attributes = { "lockd.outcome": outcome, ...markFailure?.() };
       this.#recorder.metrics().wait.record((performance.now() - this.#startTime) / 1000, attributes);
       if (span?.isRecording()) {
         describe(span);
@@ -210,13 +209,15 @@ class RecordedHold implements HoldSpan {
     this.#stopped = undefined;
     const loss = reason instanceof LockLostError ? reason : undefined;
     const outcome = loss ? "interrupted" : result?.outcome;
-    const message = (loss ?? pendingBreak)?.message ?? (outcome === "succeeded" ? undefined : outcome);
+    const cause = loss ?? pendingBreak;
+    const unfinished = outcome === "succeeded" ? undefined : outcome;
+    const errorType = cause ? "lost" : unfinished;
     isolated(() => {
       const { hold, lost } = this.#recorder.metrics();
-      hold.record((time - this.#startTime) / 1000);
+      const attributes = errorType && markFailed(this.#recorder.api, this.#span, errorType, cause ?? errorType);
+      hold.record((time - this.#startTime) / 1000, attributes);
       if (hasCode(reason, "lost")) lost.add(1);
       if (outcome) this.#span?.setAttribute("lockd.outcome", outcome);
-      if (message) this.#span?.setStatus({ code: this.#recorder.api.SpanStatusCode.ERROR, message });
       this.#span?.end(time);
     });
   }
@@ -230,6 +231,20 @@ function isTraced(api: typeof otel): boolean {
   const tracers = api.trace.getTracerProvider();
   if (!(tracers instanceof api.ProxyTracerProvider) || tracers.getDelegateTracer(SCOPE)) return true;
   return api.trace.getActiveSpan() !== undefined;
+}
+
+/** Gives a span an error status and an `error.type`, and returns the attribute for the measurement. */
+function markFailed(api: typeof otel, span: otel.Span | undefined, errorType: string, cause: unknown): otel.Attributes {
+  const attributes = { "error.type": errorType };
+  span?.setAttributes(attributes);
+  span?.setStatus({ code: api.SpanStatusCode.ERROR, message: messageOf(cause) });
+  return attributes;
+}
+
+/** Returns the class of a request's error. Only the reason of the caller's signal has none. */
+function waitErrorType(error: unknown): string {
+  const kind = error instanceof LockdError || error instanceof DOMException ? Reflect.get(error, "kind") : undefined;
+  return kind ?? "canceled";
 }
 
 function grantAttributes(token: number, session: TracedSession | undefined): otel.Attributes {

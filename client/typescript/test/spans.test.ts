@@ -75,7 +75,7 @@ test("waits and holds have the attributes of the Go client", async (t) => {
     "lockd.session.id": sessionId,
   };
   assert.deepEqual(wait.attributes, { ...common, "lockd.outcome": "acquired", "lockd.previous": "unknown" });
-  assert.deepEqual(hold.attributes, { ...common, "lockd.outcome": "failed" });
+  assert.deepEqual(hold.attributes, { ...common, "lockd.outcome": "failed", "error.type": "failed" });
   assert.deepEqual(hold.status, { code: SpanStatusCode.ERROR, message: "failed" });
   assert.equal(hold.parentSpanContext?.spanId, idOf(wait));
 
@@ -93,6 +93,21 @@ test("the span of a lost hold is interrupted", async (t) => {
   await client.breakLock(t.name, lock.token);
   const { attributes, status } = await ended.promise;
   assert.deepEqual([attributes["lockd.outcome"], status.code], ["interrupted", SpanStatusCode.ERROR]);
+  assert.equal(attributes["error.type"], "lost");
+});
+
+test("a failed wait has an error.type", async (t) => {
+  const find = recordSpans(t);
+  await using client = new Client({ ttl: TTL });
+  await client.lock(t.name);
+  await assert.rejects(client.lock(t.name, { slots: 2 }));
+  assert.equal(find(WAIT).attributes["error.type"], "invalid");
+
+  const controller = new AbortController();
+  const { granted } = await enqueue(client, t.name, controller.signal);
+  controller.abort(new Error("stop"));
+  await assert.rejects(granted);
+  assert.equal(find(WAIT).attributes["error.type"], "canceled");
 });
 
 for (const wrapper of ["withLock", "runOnce"]) {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -68,6 +69,11 @@ func (s *Server) startCommandSpan(ctx context.Context, cmd *command) {
 	}
 }
 
+// StatusName returns the name of a code as an RPC status and as an error.type, such as NO_LEADER.
+func StatusName(code wire.Code) string {
+	return strings.ToUpper(strings.ReplaceAll(code.String(), " ", "_"))
+}
+
 // endSpan records the result of a request and ends its span.
 func endSpan(span trace.Span, res *result) {
 	if span == nil {
@@ -83,6 +89,7 @@ func endSpan(span trace.Span, res *result) {
 			span.SetAttributes(attribute.Int64("lockd.token", int64(res.outcome.Token)))
 		}
 		if code.IsFailure() {
+			span.SetAttributes(attribute.String("error.type", StatusName(code)))
 			span.SetStatus(codes.Error, res.text)
 		}
 	}

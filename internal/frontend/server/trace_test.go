@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
@@ -79,6 +80,26 @@ func TestTraces(t *testing.T) {
 		if attributes["lockd.lock.name"] != "jobs/a" || attributes["lockd.outcome"] != "granted" ||
 			attributes["lockd.token"] == "" {
 			t.Errorf("got attributes %v, want the lock name, outcome and token", attributes)
+		}
+	})
+}
+
+func TestFailedSpanHasErrorType(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		recorder := tracetest.NewSpanRecorder()
+		cluster := newTestCluster(t, 1, func(o *server.Options) {
+			o.Tracer = sdk.NewTracerProvider(sdk.WithSpanProcessor(recorder)).Tracer("lockd")
+		})
+		c := cluster.connect(0)
+		m := c.newAcquire(c.openSession(1), 1, 0, "a")
+		m.Options = []wire.Option{{Tag: 50}}
+		c.send(m)
+		c.expectFailure()
+		synctest.Wait()
+		spans := recorder.Ended()
+		got := spans[len(spans)-1].Attributes()
+		if want := attribute.String("error.type", "UNSUPPORTED"); !slices.Contains(got, want) {
+			t.Errorf("got attributes %v, want %v", got, want)
 		}
 	})
 }

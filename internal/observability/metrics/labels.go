@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"cmp"
-	"strings"
 	"sync"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -42,7 +41,7 @@ type callLabels struct {
 
 // option follows the OpenTelemetry RPC conventions, which set error.type only on failures.
 func (l callLabels) option() metric.MeasurementOption {
-	status := strings.ToUpper(strings.ReplaceAll(l.code.String(), " ", "_"))
+	status := server.StatusName(l.code)
 	attributes := []attribute.KeyValue{
 		attribute.String("rpc.system.name", "lockd"),
 		attribute.String("rpc.method", cmp.Or(server.MethodName(l.kind), "_OTHER")),

@@ -7,11 +7,13 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
+
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // StartProcessSpan starts a span for one run of a program under the given locks. The program name
 // may be empty. The returned function ends the span; a nonzero exit code marks the span as failed,
-// with cause as the message.
+// with cause as the message and its code as error.type.
 func (t *Telemetry) StartProcessSpan(
 	ctx context.Context,
 	name, program string,
@@ -36,6 +38,7 @@ func (t *Telemetry) StartProcessSpan(
 	return ctx, func(exitCode int, cause error) {
 		span.SetAttributes(semconv.ProcessExitCode(exitCode))
 		if exitCode != 0 {
+			span.SetAttributes(semconv.ErrorTypeKey.String(apitypes.LookupError(cause).Code))
 			span.SetStatus(codes.Error, clean(cause.Error()))
 		}
 		span.End()

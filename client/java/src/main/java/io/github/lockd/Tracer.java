@@ -47,9 +47,10 @@ public interface Tracer {
      * @param outcome the value for {@code lockd.outcome}. A wait has {@code acquired}, {@code
      *     not_acquired} or {@code error}, and a hold has its {@link WorkResult.Outcome} in
      *     lowercase.
+     * @param errorType the value for {@code error.type}, which is present if the span has failed
      * @param start the start time
      * @param end the end time
      */
-    record Span(String name, Optional<String> traceParent, String lockName, String outcome, Instant start,
-            Instant end) {}
+    record Span(String name, Optional<String> traceParent, String lockName, String outcome,
+            Optional<String> errorType, Instant start, Instant end) {}
 }

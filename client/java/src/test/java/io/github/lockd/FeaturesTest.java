@@ -114,6 +114,14 @@ class FeaturesTest {
                 exported.add(span.name() + " " + span.outcome());
             }
             assertEquals(Set.of("lockd.lock.wait acquired", "lockd.lock.hold succeeded"), exported);
+
+            try (Hold hold = client.getLock("b").acquire()) {
+                assertEquals(Optional.empty(), spans.take().errorType());
+                assertThrows(RejectedException.class, client.getLock("b").parent(hold)::acquire);
+                assertEquals(Optional.of("invalid"), spans.take().errorType());
+                hold.setResult(WorkResult.of(WorkResult.Outcome.FAILED));
+            }
+            assertEquals(Optional.of("failed"), spans.take().errorType());
         }
     }
 

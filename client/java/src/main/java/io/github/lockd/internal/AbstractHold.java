@@ -15,7 +15,6 @@ import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 import java.time.Duration;
 import java.util.List;
-import java.util.Locale;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalInt;
@@ -149,8 +148,12 @@ abstract class AbstractHold implements Hold {
     final void trace(Trace trace) {
         if (engine.telemetry.isTracing()) {
             long start = Clock.now();
-            subscribe(end -> engine.telemetry.export("lockd.lock.hold", trace, name(),
-                    resultToReport().outcome().name().toLowerCase(Locale.ROOT), start, List.of()));
+            subscribe(end -> {
+                WorkResult.Outcome outcome = resultToReport().outcome();
+                boolean isCutShort = outcome == WorkResult.Outcome.INTERRUPTED && end == End.CLOSED;
+                boolean isLost = end.isInvoluntary() || isCutShort || breaking.value() != null;
+                engine.telemetry.exportHold(trace, name(), outcome, isLost, start);
+            });
         }
     }
 

@@ -75,7 +75,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         preparation = new Preparation(engine.loop, spec.prepare);
         onParentEnded = end -> engine.loop.execute(() -> abort(end.toException(spec.parent.name())));
         if (engine.telemetry.isTracing()) {
-            result.whenComplete((hold, error) -> exportSpan(error));
+            result.whenComplete((hold, error) ->
+                    engine.telemetry.exportWait(trace, spec.name(), error, createdAt, blockers));
         }
     }
 
@@ -439,11 +440,5 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         long limit = Math.min(spec.maxWait, totalTime());
         String waited = code == Codes.TIMED_OUT ? "timed out after " + Text.duration(limit) + ": " : "";
         return new NotAcquiredException(subject.get() + ": " + waited + cause, holder);
-    }
-
-    private void exportSpan(Throwable error) {
-        String outcome = error instanceof NotAcquiredException ? "not_acquired" : "error";
-        engine.telemetry.export("lockd.lock.wait", trace, spec.name(), error == null ? "acquired" : outcome, createdAt,
-                blockers);
     }
 }

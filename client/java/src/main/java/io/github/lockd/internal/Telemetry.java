@@ -1,14 +1,19 @@
 package io.github.lockd.internal;
 
+import io.github.lockd.ErrorKind;
+import io.github.lockd.NotAcquiredException;
 import io.github.lockd.SessionState;
 import io.github.lockd.Tracer;
+import io.github.lockd.WorkResult;
 import io.github.lockd.internal.config.Config;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Outbox;
 import java.time.Instant;
 import java.util.List;
+import java.util.Locale;
 import java.util.Optional;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 
@@ -42,11 +47,41 @@ final class Telemetry {
         }
     }
 
+    /** Exports a wait that ends now. {@code error} is null if the lock was granted. */
+    void exportWait(Trace trace, String lockName, Throwable error, long start, List<Tracer.Link> links) {
+        String outcome = "acquired";
+        String errorType = null;
+        if (error instanceof NotAcquiredException) {
+            outcome = "not_acquired";
+        } else if (error != null) {
+            outcome = "error";
+            boolean isCanceled = error instanceof CancellationException || error instanceof InterruptedException;
+            errorType = ErrorKind.of(error).map(Telemetry::lowercase).orElse(isCanceled ? "canceled" : "_OTHER");
+        }
+        export("lockd.lock.wait", trace, lockName, outcome, errorType, start, links);
+    }
+
+    /** Exports a hold that ends now. {@code isLost} includes a release during a break. */
+    void exportHold(Trace trace, String lockName, WorkResult.Outcome outcome, boolean isLost, long start) {
+        String errorType = null;
+        if (isLost) {
+            errorType = "lost";
+        } else if (outcome == WorkResult.Outcome.FAILED || outcome == WorkResult.Outcome.INTERRUPTED) {
+            errorType = lowercase(outcome);
+        }
+        export("lockd.lock.hold", trace, lockName, lowercase(outcome), errorType, start, List.of());
+    }
+
+    private static String lowercase(Enum<?> constant) {
+        return constant.name().toLowerCase(Locale.ROOT);
+    }
+
     /** Exports a span that ends now. {@code start} is a time of the {@link Clock}. */
-    void export(String name, Trace trace, String lockName, String outcome, long start, List<Tracer.Link> links) {
+    private void export(String name, Trace trace, String lockName, String outcome, String errorType, long start,
+            List<Tracer.Link> links) {
         Instant end = Instant.now();
         Tracer.Span span = new Tracer.Span(name, Optional.ofNullable(trace.parent()), lockName, outcome,
-                end.minusNanos(Clock.now() - start), end);
+                Optional.ofNullable(errorType), end.minusNanos(Clock.now() - start), end);
         spans.post(links.isEmpty() ? () -> tracer.export(span) : () -> tracer.export(span, links));
     }
 
