@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -22,6 +24,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/gatewaycmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/installed"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/service"
 	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
@@ -137,8 +140,12 @@ func (d *daemon) printSettings(w io.Writer) error {
 	if err := d.settings.Print(w); err != nil {
 		return err
 	}
-	for _, v := range config.TelemetryEnv(os.Environ()) {
-		fmt.Fprintln(w, "# "+v)
+	vars := d.settings.TelemetryEnv()
+	for _, name := range slices.Sorted(maps.Keys(vars)) {
+		fmt.Fprintf(w, "# %s=%s\n", name, output.Sanitize(telemetry.Mask(name, vars[name])))
+	}
+	for _, problem := range telemetry.Check(func(name string) string { return vars[name] }) {
+		d.Warnf("%v", problem)
 	}
 	return nil
 }

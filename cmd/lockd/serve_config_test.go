@@ -208,11 +208,32 @@ func TestPrintedSettingsRoundTrip(t *testing.T) {
 func TestSecretsAreMasked(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Bearer hunter2")
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:4317")
+	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "https://user:hunter2@127.0.0.1:x/?key=hunter2")
 	stdout, stderr, code := runCheckConfig(t)
-	if code != 0 || strings.Contains(stdout, "hunter2") ||
+	if code != 0 || strings.Contains(stdout+stderr, "hunter2") ||
 		!strings.Contains(stdout, "# OTEL_EXPORTER_OTLP_HEADERS=(masked)\n") ||
 		!strings.Contains(stdout, "# OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.1:4317\n") {
 		t.Errorf("got exit code %d, want 0 and masked headers; output:\n%s%s", code, stderr, stdout)
+	}
+}
+
+func TestCheckConfigReportsTelemetryWarnings(t *testing.T) {
+	for setting, want := range map[string]string{
+		"OTEL_EXPORTER_OTLP_INSECURE=false": "for TLS, use an https URL",
+		"OTEL_TRACES_SAMPLER=":              "the node traces every request",
+		"OTEL_SDK_DISABLED=1":               "assuming false",
+		"OTEL_SERVICE_NAME=locks":           "",
+	} {
+		t.Run(setting, func(t *testing.T) {
+			t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:4318")
+			t.Setenv("OTEL_TRACES_SAMPLER", "always_on")
+			name, value, _ := strings.Cut(setting, "=")
+			t.Setenv(name, value)
+			_, stderr, code := runCheckConfig(t)
+			if code != 0 || !strings.Contains(stderr, want) || (want == "" && stderr != "") {
+				t.Errorf("got exit code %d and %q, want 0 and %q", code, stderr, want)
+			}
+		})
 	}
 }
 

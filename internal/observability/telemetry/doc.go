@@ -20,9 +20,8 @@
 //
 // Keywords are case-insensitive. An empty or invalid value counts as unset.
 //
-// The defaults are chosen to minimize overhead and differ from the SDK's. The exporter is none,
-// except that an OTLP endpoint selects otlp for traces. The sampler is parentbased_traceidratio,
-// with a ratio of 0.01 for a service and 1 for a CLI command.
+// The default exporter is none, except that an OTLP endpoint selects otlp for traces. No error or
+// log record contains a secret from these variables.
 //
 // The Prometheus handler is always available, in addition to any exporter. It serves application,
 // Go runtime and process metrics. It includes exemplars if the scraper requests the OpenMetrics

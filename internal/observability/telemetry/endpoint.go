@@ -15,122 +15,95 @@ import (
 )
 
 // This file applies "Endpoint" and "Insecure" of the OTLP exporter specification. The SDK reads an
-// endpoint only as a URL, silently replaces any other with its default, and has different rules for
-// each signal.
+// endpoint only as a URL, and sends the data to its default address if it cannot parse the URL.
 
-// An endpoint is the address of a collector.
-type endpoint struct {
-	url        string // an HTTP URL, or a gRPC target with a scheme
-	isInsecure bool   // the connection does not use TLS
-}
-
-// useEndpoint rewrites the OTLP endpoint of a signal in the form that the SDK requires, until
-// restore is called. It returns names, without otlp if the endpoint is invalid.
-func (t *Telemetry) useEndpoint(signal string, names []string, isMinor bool) (usable []string, restore func()) {
-	variable, text := otlpSetting(signal, "ENDPOINT")
-	if text == "" || !slices.Contains(names, "otlp") {
-		return names, func() {}
+// parseEndpoint converts the signal's endpoint to a URL. An invalid one removes the exporter otlp.
+func (s *signal) parseEndpoint() {
+	variable, text := s.otlpSetting("ENDPOINT")
+	_, protocol := s.otlpSetting("PROTOCOL")
+	_, insecure := s.otlpSetting("INSECURE")
+	tlsVariable := s.tlsVariable()
+	if text == "" {
+		if tlsVariable == "" { // the specified default has the scheme http, but the SDK's has https
+			s.setOTLP("INSECURE", "true")
+		}
+		return
 	}
-	insecureVariable, insecure := otlpSetting(signal, "INSECURE")
-	parse := parseHTTPEndpoint
-	if _, protocol := otlpSetting(signal, "PROTOCOL"); protocol == "grpc" {
-		parse = parseGRPCEndpoint
-	}
-	e, err := parse(text, insecure)
+	u, err := endpointURL(text, protocol == "grpc", insecure == "true")
 	if err != nil {
-		t.addError(fmt.Errorf("invalid %s %q (%w); %s are not exported", variable, text, err, strings.ToLower(signal)),
-			isMinor)
-		return slices.DeleteFunc(names, func(name string) bool { return name == "otlp" }), func() {}
+		s.report(fmt.Errorf("invalid %s (%w); %s are not exported", variable, err, strings.ToLower(s.name)))
+		s.exporters = slices.DeleteFunc(s.exporters, func(name string) bool { return name == "otlp" })
+		return
 	}
-	switch address, isPlain := strings.CutPrefix(e.url, "http://"); {
-	case !isPlain || e.isInsecure:
-	case signal == "LOGS": // Working configurations depend on plaintext here.
-		t.addError(fmt.Errorf("logs are exported without TLS, although %s is false: use an https URL in %s",
-			insecureVariable, variable), isMinor)
-	default:
-		e.url = "https://" + address // The SDK ignores INSECURE if the URL has such a scheme.
+	s.setOTLP("ENDPOINT", "")
+	s.overrides[variable] = u.String() // the SDK appends the signal's path only to the general URL
+	if tlsVariable == "" || !slices.Contains([]string{"http", "unix", "unix-abstract"}, u.Scheme) {
+		return
 	}
-	general := e.url
-	if variable != otlpPrefix+"ENDPOINT" {
-		general = "" // the SDK would parse it too, and print its errors
-	}
-	restoreGeneral := overrideEnv(otlpPrefix+"ENDPOINT", general)
-	restoreEndpoint := overrideEnv(variable, e.url)
-	restoreInsecure := overrideEnv(otlpPrefix+signal+"_INSECURE", strconv.FormatBool(e.isInsecure))
-	return names, func() {
-		restoreInsecure()
-		restoreEndpoint()
-		restoreGeneral()
-	}
+	s.report(fmt.Errorf("%s is ignored, because the scheme %s in %s turns off TLS; for TLS, use an https URL",
+		tlsVariable, u.Scheme, variable))
+	// With a certificate, the SDK would use TLS for gRPC and would fail for HTTP.
+	s.setOTLP("CERTIFICATE", "")
+	s.setOTLP("CLIENT_CERTIFICATE", "")
 }
 
-// parseHTTPEndpoint parses an endpoint for OTLP/HTTP. insecure is "true", "false" or empty.
-func parseHTTPEndpoint(text, insecure string) (endpoint, error) {
-	switch {
-	case isHTTPURL(text):
-		return parseURL(text, insecure)
-	case strings.Contains(text, "://") || hasGRPCScheme(text):
-		return endpoint{}, errors.New("use an http or https URL, or set OTEL_EXPORTER_OTLP_PROTOCOL=grpc")
+// tlsVariable returns a variable that asks for TLS, or "" if there is none.
+func (s *signal) tlsVariable() string {
+	if variable, insecure := s.otlpSetting("INSECURE"); insecure == "false" {
+		return variable
 	}
-	e, err := parseURL("http://"+text, insecure)
-	// Without this setting, the address is as likely to be a gRPC port for another program.
-	if err == nil && insecure != "true" {
-		err = errors.New("OTLP over HTTP requires a scheme; add http:// or https://, " +
+	for _, setting := range []string{"CERTIFICATE", "CLIENT_CERTIFICATE"} {
+		if variable, file := s.otlpSetting(setting); file != "" {
+			return variable
+		}
+	}
+	return ""
+}
+
+// endpointURL parses an endpoint. For gRPC, it may also have the forms of "gRPC Name Resolution".
+// The error does not contain text.
+func endpointURL(text string, isGRPC, isInsecure bool) (*url.URL, error) {
+	scheme, rest, _ := strings.Cut(strings.ToLower(text), ":")
+	_, notPort := strconv.ParseUint(rest, 10, 16) // a host can have the name of a scheme
+	isTarget := notPort != nil && slices.Contains([]string{"dns", "unix", "unix-abstract", "passthrough"}, scheme)
+	switch {
+	case (scheme == "http" || scheme == "https") && strings.HasPrefix(rest, "//"):
+		return parseHTTPURL(text)
+	case isGRPC:
+		return parseGRPCTarget(text, isTarget)
+	case isTarget || strings.Contains(text, "://"):
+		return nil, errors.New("use an http or https URL, or set OTEL_EXPORTER_OTLP_PROTOCOL=grpc")
+	case !isInsecure: // the address is as likely to be a gRPC port for another program
+		return nil, errors.New("OTLP over HTTP requires a scheme; add http:// or https://, " +
 			"or set OTEL_EXPORTER_OTLP_PROTOCOL=grpc")
 	}
-	return e, err
+	return parseHTTPURL("http://" + text)
 }
 
-// parseGRPCEndpoint parses an endpoint for OTLP/gRPC, which may also have the forms of "gRPC Name
-// Resolution". insecure is "true", "false" or empty.
-func parseGRPCEndpoint(text, insecure string) (endpoint, error) {
-	if isHTTPURL(text) {
-		return parseURL(text, insecure)
-	}
-	if hint := netaddr.BracketHint(text); hint != "" {
-		return endpoint{}, errors.New(hint)
-	}
-	e := endpoint{url: text, isInsecure: insecure == "true"}
-	scheme, rest, _ := strings.Cut(text, ":")
-	switch {
-	case !hasGRPCScheme(text):
-	case scheme == "ipv4" || scheme == "ipv6": // gRPC for Go has no resolvers for these
-		text = rest
-	default:
-		e.isInsecure = e.isInsecure || (scheme == "unix" && insecure == "")
-		_, err := url.Parse(text)
-		return e, err
-	}
-	address := strings.Trim(text, "/")
-	if _, _, err := netaddr.Parse(address, "443"); err != nil || strings.Contains(address, "://") {
-		return endpoint{}, errors.New("use HOST:PORT, dns:///HOST:PORT, unix:PATH, or an http or https URL")
-	}
-	e.url = (&url.URL{Scheme: "dns", Path: "/" + address}).String()
-	return e, nil
-}
-
-// parseURL parses an http or https URL. If its scheme contradicts the setting INSECURE, the result
-// uses TLS, because the requests can contain credentials.
-func parseURL(text, insecure string) (endpoint, error) {
-	hint := netaddr.BracketHint(text)
+func parseHTTPURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" || hint != "" {
-		return endpoint{}, errors.New(cmp.Or(hint, "use a URL such as http://127.0.0.1:4318"))
+	hint := netaddr.BracketHint(Mask("", text))
+	// A password with an unescaped "/", "?" or "#" would be parsed as the host and the path.
+	if err != nil || u.Host == "" || hint != "" || (u.User == nil && strings.Contains(text, "@")) {
+		return nil, errors.New(cmp.Or(hint, "use a URL such as http://127.0.0.1:4318"))
 	}
-	return endpoint{url: u.String(), isInsecure: u.Scheme == "http" && insecure != "false"}, nil
+	return u, nil
 }
 
-func isHTTPURL(text string) bool {
-	scheme, _, ok := strings.Cut(strings.ToLower(text), "://")
-	return ok && (scheme == "http" || scheme == "https")
-}
-
-// hasGRPCScheme reports whether text starts with a scheme of gRPC, as opposed to a host name.
-func hasGRPCScheme(text string) bool {
-	scheme, rest, ok := strings.Cut(text, ":")
-	_, notPort := strconv.ParseUint(rest, 10, 16)
-	return ok && notPort != nil &&
-		slices.Contains([]string{"dns", "unix", "unix-abstract", "passthrough", "ipv4", "ipv6"}, scheme)
+func parseGRPCTarget(text string, hasScheme bool) (*url.URL, error) {
+	hint := netaddr.BracketHint(Mask("", text))
+	isValid := hint == ""
+	if !hasScheme {
+		address := strings.Trim(text, "/")
+		_, _, err := netaddr.Parse(address, "443")
+		isValid = isValid && err == nil && !strings.ContainsAny(address, "/@?#")
+		text = (&url.URL{Scheme: "dns", Path: "/" + address}).String()
+	}
+	u, err := url.Parse(text)
+	if err != nil || !isValid {
+		return nil, errors.New(cmp.Or(hint, "use HOST:PORT, dns:///HOST:PORT, unix:PATH, or an http or https URL"))
+	}
+	return u, nil
 }
 
 // withProtocolHint suggests gRPC if err shows that a port without TLS accepted the connection, but

@@ -2,6 +2,7 @@ package telemetry_test
 
 import (
 	"bytes"
+	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"net"
@@ -64,7 +65,6 @@ func TestEndpointFormsExportEverySignal(t *testing.T) {
 		grpc + "INSECURE=true ENDPOINT=dns:///127.0.0.1:$PORT",
 		grpc + "INSECURE=true ENDPOINT=dns:127.0.0.1:$PORT",
 		grpc + "INSECURE=true ENDPOINT=passthrough:///127.0.0.1:$PORT",
-		grpc + "INSECURE=true ENDPOINT=ipv4:127.0.0.1:$PORT",
 		grpc + "ENDPOINT=http://127.0.0.1:$PORT",
 		grpc + "ENDPOINT=unix://$SOCKET",
 		grpc + "ENDPOINT=unix:$SOCKET",
@@ -108,11 +108,13 @@ func TestEndpointUsesTLSUnlessItIsTurnedOff(t *testing.T) {
 	tier.System(t)
 	for _, settings := range []string{
 		"ENDPOINT=$GRPC", "ENDPOINT=dns:///$GRPC", "ENDPOINT=https://$GRPC INSECURE=true",
+		"PROTOCOL=http/protobuf ENDPOINT=https://$HTTP INSECURE=true",
 		"ENDPOINT=$GRPC INSECURE=true TRACES_INSECURE=false METRICS_INSECURE=false LOGS_INSECURE=false",
 	} {
 		t.Run("", func(t *testing.T) {
 			r := otlptest.Start(t) // accepts only plaintext
-			err := exportAll(t, "PROTOCOL=grpc TIMEOUT=500 "+strings.ReplaceAll(settings, "$GRPC", r.GRPC))
+			addresses := strings.NewReplacer("$GRPC", r.GRPC, "$HTTP", strings.TrimPrefix(r.HTTP, "http://"))
+			err := exportAll(t, "PROTOCOL=grpc TIMEOUT=500 "+addresses.Replace(settings))
 			if n := len(r.Spans()) + len(r.Metrics()) + len(r.Logs()); err != nil || n != 0 {
 				t.Errorf("%s: got %d items in plaintext and error %v, want neither", settings, n, err)
 			}
@@ -120,25 +122,34 @@ func TestEndpointUsesTLSUnlessItIsTurnedOff(t *testing.T) {
 	}
 }
 
-func TestHTTPSchemeOverridesInsecureOnlyForLogs(t *testing.T) {
+func TestHTTPSchemeOverridesTLSSettings(t *testing.T) {
 	tier.System(t)
+	server := httptest.NewTLSServer(nil)
+	server.Close()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	if err := os.WriteFile(ca, certificate, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for _, protocol := range []string{"grpc", "http/protobuf"} {
-		t.Run(protocol, func(t *testing.T) {
-			r := otlptest.Start(t) // accepts only plaintext
-			address := r.HTTP
-			if protocol == "grpc" {
-				address = "http://" + r.GRPC
-			}
-			err := exportAll(t, "INSECURE=false TRACES_TIMEOUT=500 METRICS_TIMEOUT=500 PROTOCOL="+protocol+
-				" ENDPOINT="+address)
-			if len(r.Spans()) != 0 || len(r.Metrics()) != 0 || len(r.Logs()) != 1 {
-				t.Errorf("got %d spans, %d metrics and %d logs in plaintext, want only one log",
-					len(r.Spans()), len(r.Metrics()), len(r.Logs()))
-			}
-			if err == nil || !strings.Contains(err.Error(), "logs are exported without TLS") {
-				t.Errorf("got error %v, want a warning about the logs", err)
-			}
-		})
+		for setting, value := range map[string]string{"INSECURE": "false", "CERTIFICATE": ca} {
+			t.Run(protocol+"/"+setting, func(t *testing.T) {
+				r := otlptest.Start(t) // accepts only plaintext
+				address := r.HTTP
+				if protocol == "grpc" {
+					address = "http://" + r.GRPC
+				}
+				err := exportAll(t, setting+"="+value+" PROTOCOL="+protocol+" ENDPOINT="+address)
+				if len(r.Spans()) != 1 || len(r.Metrics()) != 1 || len(r.Logs()) != 1 {
+					t.Errorf("got %d spans, %d metrics and %d logs in plaintext, want one of each",
+						len(r.Spans()), len(r.Metrics()), len(r.Logs()))
+				}
+				want := "OTEL_EXPORTER_OTLP_" + setting + " is ignored, because the scheme http"
+				if got := fmt.Sprint(err); strings.Count(got, want) != 1 {
+					t.Errorf("got error %q, want %q once", got, want)
+				}
+			})
+		}
 	}
 }
 

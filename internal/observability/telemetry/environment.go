@@ -1,120 +1,208 @@
 package telemetry
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/lockd/lockd/internal/platform/netaddr"
 )
 
-// This file applies the parsing rules of the OpenTelemetry environment variable specification. The
-// SDK reads the variables itself, but it compares most keywords case-sensitively, accepts no lists
-// of exporters, ignores some invalid values silently and panics on a negative queue size.
-
-// Environment variables that select the exporters.
-const (
-	tracesExporter  = "OTEL_TRACES_EXPORTER"
-	metricsExporter = "OTEL_METRICS_EXPORTER"
-	logsExporter    = "OTEL_LOGS_EXPORTER"
-)
+// The SDK reads the OTEL_* variables itself. This file covers only the rules of the specification
+// that it lacks: lists of exporters, case-insensitive protocols, and invalid values that it does
+// not report or does not survive. No message contains a value, which could be a secret.
 
 const (
 	sdkDisabledVariable = "OTEL_SDK_DISABLED"
+	resourceVariable    = "OTEL_RESOURCE_ATTRIBUTES"
 	samplerVariable     = "OTEL_TRACES_SAMPLER"
 	samplerArgVariable  = "OTEL_TRACES_SAMPLER_ARG"
 	otlpPrefix          = "OTEL_EXPORTER_OTLP_"
 )
 
-// A parser converts a non-empty value to the form that the SDK requires, where "" stands for unset.
-// If the value is not entirely valid, hint describes the valid ones.
-type parser func(text string) (value, hint string)
-
-// A variable is an environment variable that the SDK reads.
-type variable struct {
-	name  string
-	parse parser
+// An environment reads variables and collects their problems.
+type environment struct {
+	getenv   func(name string) string
+	problems []problem
 }
 
-// variables returns the variables that need parsing, starting with those that select the exporters.
-func variables() []variable {
-	all := []variable{
-		{tracesExporter, listOf("otlp", "console")},
-		{metricsExporter, listOf("otlp", "console", "prometheus")},
-		{logsExporter, listOf("otlp", "console")},
-		{"OTEL_METRICS_PRODUCERS", listOf("prometheus")},
-		{samplerVariable, oneOf("always_on", "always_off", "traceidratio",
-			"parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio")},
-		{samplerArgVariable, parseRatio},
-		{"OTEL_METRICS_EXEMPLAR_FILTER", oneOf("always_on", "always_off", "trace_based")},
-		{"OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE", oneOf("cumulative", "delta", "lowmemory")},
-		{
-			"OTEL_EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION",
-			oneOf("explicit_bucket_histogram", "base2_exponential_bucket_histogram"),
-		},
-		{"OTEL_EXPORTER_PROMETHEUS_HOST", parseHost},
-		{"OTEL_EXPORTER_PROMETHEUS_PORT", between(0, math.MaxUint16)},
-		{"OTEL_METRIC_EXPORT_INTERVAL", between(1, math.MaxInt32)},
-		{"OTEL_METRIC_EXPORT_TIMEOUT", parseTimeout},
+// A problem describes a setting that does not take effect as it is written.
+type problem struct {
+	err     error
+	isMinor bool // see Telemetry.ErrIsMinor
+}
+
+// Check returns warnings about the variables of a node, which getenv supplies. Unlike Setup, it
+// creates no exporters, so it omits the problems that only the SDK detects.
+func Check(getenv func(name string) string) []error {
+	e := environment{getenv: getenv}
+	if !e.isSDKDisabled() {
+		if traces := e.traces(); len(traces.exporters) > 0 && traces.get(samplerVariable) == "" {
+			traces.report(errors.New("the node traces every request; to trace 1%, set " +
+				samplerVariable + "=parentbased_traceidratio and " + samplerArgVariable + "=0.01"))
+		}
+		e.metrics()
+		e.logs()
 	}
-	for _, signal := range []string{"", "TRACES_", "METRICS_", "LOGS_"} {
-		prefix := otlpPrefix + signal
-		all = append(all,
-			variable{prefix + "ENDPOINT", func(text string) (string, string) { return text, "" }},
-			variable{prefix + "PROTOCOL", oneOf("grpc", "http/protobuf", "http/json")},
-			variable{prefix + "COMPRESSION", oneOf("gzip", "none")},
-			variable{prefix + "INSECURE", parseBoolean},
-			variable{prefix + "TIMEOUT", parseTimeout})
+	var errs []error
+	for _, p := range e.problems {
+		errs = append(errs, p.err)
 	}
-	for _, prefix := range []string{"OTEL_BSP_", "OTEL_BLRP_"} {
-		all = append(all, variable{prefix + "EXPORT_TIMEOUT", parseTimeout})
-		for _, name := range []string{"SCHEDULE_DELAY", "MAX_QUEUE_SIZE", "MAX_EXPORT_BATCH_SIZE"} {
-			all = append(all, variable{prefix + name, between(1, math.MaxInt32)})
+	return errs
+}
+
+// add records a problem once, although several signals can read the same variable.
+func (e *environment) add(err error, isMinor bool) {
+	i := slices.IndexFunc(e.problems, func(p problem) bool { return p.err.Error() == err.Error() })
+	if i < 0 {
+		e.problems = append(e.problems, problem{err, isMinor})
+		return
+	}
+	e.problems[i].isMinor = e.problems[i].isMinor && isMinor
+}
+
+// isSDKDisabled reports whether OTEL_SDK_DISABLED is true. Every other value counts as false.
+func (e *environment) isSDKDisabled() bool {
+	text := strings.TrimSpace(e.getenv(sdkDisabledVariable))
+	value, hint := parseBoolean(text)
+	if text != "" && hint != "" {
+		_, err := strconv.ParseBool(text)
+		e.add(fmt.Errorf("invalid %s (%s); assuming false", sdkDisabledVariable, hint), err == nil)
+	}
+	return value == "true"
+}
+
+// A signal holds the settings of traces, metrics or logs.
+type signal struct {
+	env        *environment
+	name       string // TRACES, METRICS or LOGS
+	exporters  []string
+	isImplicit bool              // no variable names the exporters
+	overrides  map[string]string // the values that the SDK must read, where "" stands for unset
+}
+
+// traces reads the settings of traces. An endpoint selects otlp unless exporters are named.
+func (e *environment) traces() *signal {
+	s := e.newSignal("TRACES", "otlp", "console")
+	if _, endpoint := s.otlpSetting("ENDPOINT"); s.isImplicit && endpoint != "" {
+		s.exporters = []string{"otlp"}
+	}
+	s.parseOTLP()
+	s.parse(between(1, math.MaxInt32), "OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_MAX_QUEUE_SIZE")
+	s.parse(oneOf("always_on", "always_off", "traceidratio",
+		"parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio"), samplerVariable)
+	if len(s.exporters) > 0 && s.get(samplerArgVariable) != "" && s.get(samplerVariable) == "" {
+		s.report(fmt.Errorf("%s has no effect; set %s=parentbased_traceidratio", samplerArgVariable, samplerVariable))
+	}
+	return s
+}
+
+func (e *environment) metrics() *signal {
+	s := e.newSignal("METRICS", "otlp", "console", "prometheus")
+	s.parseOTLP()
+	s.parse(listOf("prometheus"), "OTEL_METRICS_PRODUCERS")
+	s.parseVariable(oneOf("always_on", "always_off", "trace_based"), "OTEL_METRICS_EXEMPLAR_FILTER")
+	s.parse(parseHost, "OTEL_EXPORTER_PROMETHEUS_HOST")
+	s.parse(between(0, math.MaxUint16), "OTEL_EXPORTER_PROMETHEUS_PORT")
+	return s
+}
+
+func (e *environment) logs() *signal {
+	s := e.newSignal("LOGS", "otlp", "console")
+	s.parseOTLP()
+	s.parse(between(1, math.MaxInt32), "OTEL_BLRP_MAX_QUEUE_SIZE")
+	return s
+}
+
+// newSignal reads the list of a signal's exporters.
+func (e *environment) newSignal(name string, supported ...string) *signal {
+	s := &signal{env: e, name: name, overrides: map[string]string{}}
+	s.parseVariable(listOf(supported...), s.selector())
+	list := s.get(s.selector())
+	s.isImplicit = list == ""
+	if list != "" && list != "none" {
+		s.exporters = strings.Split(list, ",")
+	}
+	return s
+}
+
+// selector returns the variable that names the exporters.
+func (s *signal) selector() string { return "OTEL_" + s.name + "_EXPORTER" }
+
+func (s *signal) report(err error) { s.env.add(err, s.isImplicit) }
+
+func (s *signal) get(variable string) string {
+	if value, ok := s.overrides[variable]; ok {
+		return value
+	}
+	return strings.TrimSpace(s.env.getenv(variable))
+}
+
+// otlpVariables returns the signal's own variable and the general one for an OTLP setting such as
+// ENDPOINT, in order of precedence.
+func (s *signal) otlpVariables(setting string) []string {
+	return []string{otlpPrefix + s.name + "_" + setting, otlpPrefix + setting}
+}
+
+// otlpSetting returns the variable that determines an OTLP setting, and its value.
+func (s *signal) otlpSetting(setting string) (variable, value string) {
+	for _, variable = range s.otlpVariables(setting) {
+		if s.get(variable) != "" {
+			break
 		}
 	}
-	for _, limit := range []string{
-		"ATTRIBUTE_COUNT", "ATTRIBUTE_VALUE_LENGTH", "SPAN_ATTRIBUTE_COUNT", "SPAN_ATTRIBUTE_VALUE_LENGTH",
-		"SPAN_EVENT_COUNT", "SPAN_LINK_COUNT", "EVENT_ATTRIBUTE_COUNT", "LINK_ATTRIBUTE_COUNT",
-		"LOGRECORD_ATTRIBUTE_COUNT", "LOGRECORD_ATTRIBUTE_VALUE_LENGTH",
-	} {
-		all = append(all, variable{"OTEL_" + limit + "_LIMIT", between(0, math.MaxInt32)})
-	}
-	return all
+	return variable, s.get(variable)
 }
 
-// exporterVariable returns the variable that selects the exporters for which v matters most.
-func (v variable) exporterVariable() string {
-	switch {
-	case strings.Contains(v.name, "_LOG"), strings.Contains(v.name, "_BLRP_"):
-		return logsExporter
-	case strings.Contains(v.name, "_METRIC"):
-		return metricsExporter
-	default:
-		return tracesExporter
+// setOTLP overrides an OTLP setting. It hides the general variable, which the SDK would parse too.
+func (s *signal) setOTLP(setting, value string) {
+	s.overrides[otlpPrefix+setting] = ""
+	s.overrides[otlpPrefix+s.name+"_"+setting] = value
+}
+
+func (s *signal) parseOTLP() {
+	if !slices.Contains(s.exporters, "otlp") {
+		return
+	}
+	s.parse(oneOf("grpc", "http/protobuf", "http/json"), s.otlpVariables("PROTOCOL")...)
+	s.parse(parseBoolean, s.otlpVariables("INSECURE")...)
+	if variable, protocol := s.otlpSetting("PROTOCOL"); protocol == "http/json" && s.name != "TRACES" {
+		// The SDK encodes only traces as JSON. A collector accepts both encodings at the same URL.
+		s.setOTLP("PROTOCOL", "http/protobuf")
+		s.report(fmt.Errorf("%s is http/json, but %s are sent as http/protobuf", variable, strings.ToLower(s.name)))
+	}
+	s.parseEndpoint()
+}
+
+// parse parses variables if the signal is exported. Otherwise, they are for other programs.
+func (s *signal) parse(parse parser, variables ...string) {
+	if len(s.exporters) == 0 {
+		return
+	}
+	for _, variable := range variables {
+		s.parseVariable(parse, variable)
 	}
 }
 
-// normalizeEnv rewrites the variables in the form that the SDK requires, and reports invalid values
-// in t.Err. The caller must call restore, because child processes need the original values.
-func (t *Telemetry) normalizeEnv(o Options) (restore func()) {
+func (s *signal) parseVariable(parse parser, variable string) {
+	var value, hint string
+	if text := s.get(variable); text != "" {
+		value, hint = parse(text)
+	}
+	s.overrides[variable] = value
+	if hint != "" {
+		s.report(fmt.Errorf("invalid %s (%s)", variable, hint))
+	}
+}
+
+// apply puts the overrides into the environment of the process. The caller must call restore,
+// because child processes need the original values.
+func (s *signal) apply() (restore func()) {
 	var restoreFuncs []func()
-	for _, v := range variables() {
-		text, selector := strings.TrimSpace(os.Getenv(v.name)), v.exporterVariable()
-		if o.Command && selector == logsExporter {
-			continue
-		}
-		var value, hint string
-		if text != "" {
-			value, hint = v.parse(text)
-		}
-		restoreFuncs = append(restoreFuncs, overrideEnv(v.name, value))
-		if hint != "" {
-			isUnused := v.name != selector && len(exporters(selector)) == 0
-			t.addError(fmt.Errorf("invalid %s %q (%s)", v.name, text, hint), isUnused)
-		}
+	for variable, value := range s.overrides {
+		restoreFuncs = append(restoreFuncs, overrideEnv(variable, value))
 	}
 	return func() {
 		for _, restore := range restoreFuncs {
@@ -135,117 +223,4 @@ func overrideEnv(name, value string) (restore func()) {
 		return func() { _ = os.Unsetenv(name) }
 	}
 	return func() { _ = os.Setenv(name, original) }
-}
-
-// exporters returns the names in a normalized list of exporters.
-func exporters(variable string) []string {
-	if list := os.Getenv(variable); list != "" && list != "none" {
-		return strings.Split(list, ",")
-	}
-	return nil
-}
-
-// otlpSetting returns the variable that determines an OTLP setting such as ENDPOINT for a signal
-// such as TRACES, and its value. The signal's own variable takes precedence over the general one.
-func otlpSetting(signal, setting string) (variable, value string) {
-	variable = otlpPrefix + signal + "_" + setting
-	if os.Getenv(variable) == "" {
-		variable = otlpPrefix + setting
-	}
-	return variable, os.Getenv(variable)
-}
-
-// oneOf returns the parser of a keyword.
-func oneOf(keywords ...string) parser {
-	return func(text string) (value, hint string) {
-		value = strings.ToLower(text)
-		if slices.Contains(keywords, value) {
-			return value, ""
-		}
-		return "", "use one of " + strings.Join(keywords, ", ")
-	}
-}
-
-// listOf returns the parser of "none" or a comma-separated list of keywords. The valid items of a
-// list take effect even if others are invalid.
-func listOf(keywords ...string) parser {
-	return func(text string) (value, hint string) {
-		const usage = "use none, or one or more of "
-		var items []string
-		for item := range strings.SplitSeq(strings.ToLower(text), ",") {
-			item = strings.TrimSpace(item)
-			switch {
-			case item == "", slices.Contains(items, item):
-			case item == "none", slices.Contains(keywords, item):
-				items = append(items, item)
-			default:
-				hint = usage + strings.Join(keywords, ", ")
-			}
-		}
-		if len(items) > 1 && slices.Contains(items, "none") {
-			return "none", usage + strings.Join(keywords, ", ")
-		}
-		return strings.Join(items, ","), hint
-	}
-}
-
-// between returns the parser of an integer from low to high.
-func between(low, high int64) parser {
-	return func(text string) (value, hint string) {
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || n < low || n > high {
-			return "", fmt.Sprintf("use a whole number from %d to %d", low, high)
-		}
-		return strconv.FormatInt(n, 10), ""
-	}
-}
-
-// parseTimeout parses a number of milliseconds, where 0 means no limit.
-func parseTimeout(text string) (value, hint string) {
-	value, hint = between(0, math.MaxInt32)(text)
-	switch {
-	case hint != "":
-		return "", "use a number of milliseconds"
-	case value == "0":
-		return strconv.Itoa(math.MaxInt32), ""
-	default:
-		return value, ""
-	}
-}
-
-// parseHost puts an IPv6 address in brackets, because the SDK appends the port as it is.
-func parseHost(text string) (value, hint string) {
-	if netaddr.IsIPv6(text) {
-		return "[" + text + "]", ""
-	}
-	return text, ""
-}
-
-func parseRatio(text string) (value, hint string) {
-	if ratio, err := strconv.ParseFloat(text, 64); err == nil && ratio >= 0 && ratio <= 1 {
-		return text, ""
-	}
-	return "", "use a number from 0 to 1"
-}
-
-// parseBoolean treats every value other than true as false.
-func parseBoolean(text string) (value, hint string) {
-	value = strings.ToLower(text)
-	if value == "true" || value == "false" {
-		return value, ""
-	}
-	return "false", "use true or false"
-}
-
-// isSDKDisabled parses OTEL_SDK_DISABLED, and reports an invalid value in t.Err. The specification
-// treats 1 and t as false, but they disable the SDK in 0.2.0, and spans contain lock names.
-func (t *Telemetry) isSDKDisabled() bool {
-	text := strings.TrimSpace(os.Getenv(sdkDisabledVariable))
-	value, hint := parseBoolean(text)
-	if text == "" || hint == "" {
-		return value == "true"
-	}
-	isDisabled, err := strconv.ParseBool(text)
-	t.addError(fmt.Errorf("invalid %s %q (%s); assuming %t", sdkDisabledVariable, text, hint, isDisabled), err == nil)
-	return isDisabled
 }

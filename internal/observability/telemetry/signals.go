@@ -6,12 +6,10 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/contrib/bridges/otelslog"
 	"go.opentelemetry.io/contrib/exporters/autoexport"
-	"go.opentelemetry.io/otel/exporters/otlp/otlplog/otlploggrpc"
 	otelprometheus "go.opentelemetry.io/otel/exporters/prometheus"
 	"go.opentelemetry.io/otel/exporters/stdout/stdoutmetric"
 	sdklog "go.opentelemetry.io/otel/sdk/log"
@@ -50,12 +48,12 @@ func (t *Telemetry) setMetrics(res *resource.Resource, r *prometheus.Registry, p
 
 // newPushReaders returns a reader for each configured metrics exporter. If o.Command is set, the
 // console exporter writes to standard error, and the prometheus exporter is disabled.
-func (t *Telemetry) newPushReaders(ctx context.Context, o Options) []sdkmetric.Reader {
-	names := exporters(metricsExporter)
+func (t *Telemetry) newPushReaders(ctx context.Context, s *signal, o Options) []sdkmetric.Reader {
+	defer t.enter(s)()
 	if o.Command {
-		names = slices.DeleteFunc(names, func(name string) bool { return name == "prometheus" })
+		s.exporters = slices.DeleteFunc(s.exporters, func(name string) bool { return name == "prometheus" })
 	}
-	return newExporters(t, "METRICS", names, func(name string) (sdkmetric.Reader, error) {
+	return newExporters(t, s, func(name string) (sdkmetric.Reader, error) {
 		if name != "console" || !o.Command {
 			return autoexport.NewMetricReader(ctx)
 		}
@@ -68,10 +66,9 @@ func (t *Telemetry) newPushReaders(ctx context.Context, o Options) []sdkmetric.R
 }
 
 // setLogs makes the logger also write to the log exporters, if any are configured.
-func (t *Telemetry) setLogs(ctx context.Context, res *resource.Resource, o Options) {
-	logExporters := newExporters(t, "LOGS", exporters(logsExporter), func(name string) (sdklog.Exporter, error) {
-		return newLogExporter(ctx, name)
-	})
+func (t *Telemetry) setLogs(ctx context.Context, s *signal, res *resource.Resource, o Options) {
+	defer t.enter(s)()
+	logExporters := newExporters(t, s, func(string) (sdklog.Exporter, error) { return autoexport.NewLogExporter(ctx) })
 	if len(logExporters) == 0 {
 		return
 	}
@@ -86,41 +83,29 @@ func (t *Telemetry) setLogs(ctx context.Context, res *resource.Resource, o Optio
 	t.shutdownFuncs = append(t.shutdownFuncs, provider.Shutdown)
 }
 
-// newLogExporter creates the exporter otlp or console.
-func newLogExporter(ctx context.Context, name string) (sdklog.Exporter, error) {
-	_, protocol := otlpSetting("LOGS", "PROTOCOL")
-	_, target := otlpSetting("LOGS", "ENDPOINT")
-	if name != "otlp" || protocol != "grpc" || target == "" || isHTTPURL(target) {
-		return autoexport.NewLogExporter(ctx)
+// enter prepares the environment for the SDK to read the settings of s. The function leave restores
+// the environment, and attributes the SDK's errors in the meantime to s.
+func (t *Telemetry) enter(s *signal) (leave func()) {
+	restore := s.apply()
+	collected := t.sdkErrors.collect()
+	return func() {
+		restore()
+		for _, err := range collected() {
+			s.report(err)
+		}
 	}
-	// Unlike the other gRPC exporters, this one would use only the host of the variable's URL, and
-	// would turn off TLS for every scheme but https.
-	defer overrideEnv(otlpPrefix+"ENDPOINT", "")()
-	defer overrideEnv(otlpPrefix+"LOGS_ENDPOINT", "")()
-	return otlploggrpc.New(ctx, otlploggrpc.WithEndpoint(target))
 }
 
-// newExporters creates the named exporters of the signal METRICS or LOGS, and reports failures in
-// t.Err. During each call of create, the environment selects only that exporter, as package
-// autoexport requires.
-func newExporters[T any](t *Telemetry, signal string, names []string, create func(name string) (T, error)) []T {
-	variable, protocol := otlpSetting(signal, "PROTOCOL")
-	if protocol == "http/json" && slices.Contains(names, "otlp") {
-		// The SDK encodes only traces as JSON. A collector accepts both encodings at the same URL.
-		defer overrideEnv(otlpPrefix+signal+"_PROTOCOL", "http/protobuf")()
-		t.addError(fmt.Errorf("%s is http/json, but %s are sent as http/protobuf", variable, strings.ToLower(signal)),
-			false)
-	}
-	names, restoreEndpoint := t.useEndpoint(signal, names, false)
-	defer restoreEndpoint()
-	selector := "OTEL_" + signal + "_EXPORTER"
+// newExporters creates the exporters of s, and reports failures. During each call of create, the
+// environment selects only that exporter, as package autoexport requires.
+func newExporters[T any](t *Telemetry, s *signal, create func(name string) (T, error)) []T {
 	var created []T
-	for _, name := range names {
-		restore := overrideEnv(selector, name)
+	for _, name := range s.exporters {
+		restore := overrideEnv(s.selector(), name)
 		exporter, err := create(name)
 		restore()
 		if err != nil {
-			t.addError(fmt.Errorf("create the exporter %s of %s: %w", name, selector, err), false)
+			t.sdkErrors.Handle(fmt.Errorf("create the exporter %s of %s: %w", name, s.selector(), err))
 			continue
 		}
 		created = append(created, exporter)

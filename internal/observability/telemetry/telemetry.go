@@ -6,15 +6,15 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"os"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 	noopmetric "go.opentelemetry.io/otel/metric/noop"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/resource"
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
 	"go.opentelemetry.io/otel/trace"
@@ -36,8 +36,8 @@ type Options struct {
 	Logs     slog.Handler // log destination and level; nil disables logging
 	// Command indicates a short-lived CLI process, whose environment may be intended for its child
 	// processes. In that case, no Prometheus port is opened, no logs are exported, and the console
-	// exporter writes to standard error. Every root span is sampled by default, trace exports are
-	// not retried, and Shutdown has a shorter timeout.
+	// exporter writes to standard error. Trace exports are not retried, and Shutdown has a shorter
+	// timeout.
 	Command bool
 }
 
@@ -52,22 +52,21 @@ type Telemetry struct {
 	// process should report it once and continue.
 	Err error
 	// ErrIsMinor reports that Err concerns only settings that are commonly intended for other
-	// programs: an OTEL_SDK_DISABLED such as 0 or 1, or settings of a signal for which no
-	// exporter is named.
+	// programs: an OTEL_SDK_DISABLED such as 0 or 1, or settings of traces for which no exporter
+	// is named.
 	ErrIsMinor bool
 
 	shutdownFuncs []func(context.Context) error
 	flushTimeout  time.Duration
-	handleError   func(error)
-	exportErr     atomic.Pointer[error] // the latest SDK error of a CLI command
+	sdkErrors     *errorHandler
 }
 
 // Setup creates the providers that the environment configures. It does not connect to a collector
 // yet and never fails; see Telemetry.Err.
 //
-// Setup also replaces the SDK's process-wide error handler, in order to log errors such as a failed
-// export of metrics. It changes OTEL_ variables while it runs, so it must not run concurrently with
-// another Setup or with the start of a child process.
+// Setup also replaces the SDK's process-wide error handler and logger, in order to log errors such
+// as a failed export of metrics. It changes OTEL_ variables while it runs, so it must not run
+// concurrently with another Setup or with the start of a child process.
 func Setup(ctx context.Context, o Options) *Telemetry {
 	t := &Telemetry{
 		TracerProvider: nooptrace.NewTracerProvider(),
@@ -75,40 +74,48 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 		Logger:         slog.New(LogHandler(o.logHandler())),
 		flushTimeout:   ShutdownTimeout,
 	}
-	registry := newRegistry()
-	t.Metrics = newMetricsHandler(registry)
-	disabled := t.isSDKDisabled()
-	if disabled && o.Command {
-		return t
+	// This logger has no exporter, so that a failed export of logs does not cause further exports.
+	t.sdkErrors = installErrorHandler(t.Logger, o.Command)
+	env := &environment{getenv: os.Getenv}
+	t.setProviders(ctx, env, o)
+	for _, p := range env.problems {
+		t.ErrIsMinor = p.isMinor && (t.Err == nil || t.ErrIsMinor)
+		t.Err = errors.Join(t.Err, p.err)
 	}
-	res, err := o.resource(ctx)
-	if disabled {
-		// The variable is often set for a whole host, and the alerts depend on /metrics.
-		t.addError(t.setMetrics(res, registry, nil), false)
-		return t
-	}
-	t.addError(err, false)
-	restoreEnv := t.normalizeEnv(o)
-	defer restoreEnv()
-	// Call this before setLogs, so that export errors are logged only locally.
-	t.handleSDKErrors(o)
-	if o.Command {
-		t.flushTimeout = commandFlushTimeout()
-	} else {
-		t.setLogs(ctx, res, o)
-	}
-	t.setTraces(ctx, res, o)
-	t.addError(t.setMetrics(res, registry, t.newPushReaders(ctx, o)), false)
 	return t
 }
 
-// addError appends err to t.Err, unless it is nil.
-func (t *Telemetry) addError(err error, isMinor bool) {
-	if err == nil {
+// setProviders creates the providers, and adds its problems to env.
+func (t *Telemetry) setProviders(ctx context.Context, env *environment, o Options) {
+	registry := newRegistry()
+	t.Metrics = newMetricsHandler(registry)
+	isDisabled := env.isSDKDisabled()
+	if isDisabled && o.Command {
 		return
 	}
-	t.ErrIsMinor = isMinor && (t.Err == nil || t.ErrIsMinor)
-	t.Err = errors.Join(t.Err, err)
+	collected := t.sdkErrors.collect()
+	res, err := o.resource(ctx)
+	t.sdkErrors.Handle(err)
+	resourceErrs := collected()
+	defer overrideEnv(resourceVariable, "")() // each provider would report the same errors again
+	var pushReaders []sdkmetric.Reader
+	// OTEL_SDK_DISABLED is often set for a whole host, and the alerts depend on /metrics.
+	if !isDisabled {
+		for _, err := range resourceErrs {
+			env.add(fmt.Errorf("%s: %w", resourceVariable, err), false)
+		}
+		traces := env.traces()
+		if o.Command {
+			t.flushTimeout = commandFlushTimeout(traces)
+		} else {
+			t.setLogs(ctx, env.logs(), res, o)
+		}
+		t.setTraces(ctx, traces, res, o)
+		pushReaders = t.newPushReaders(ctx, env.metrics(), o)
+	}
+	if err := t.setMetrics(res, registry, pushReaders); err != nil {
+		env.add(err, false)
+	}
 }
 
 // Shutdown flushes queued data and stops the exporters. It gives up after at most ShutdownTimeout
@@ -121,13 +128,13 @@ func (t *Telemetry) Shutdown(ctx context.Context) error {
 	errs := make([]error, len(t.shutdownFuncs))
 	var wg sync.WaitGroup
 	for i, shutdown := range t.shutdownFuncs {
-		wg.Go(func() { errs[i] = withProtocolHint(shutdown(ctx)) })
+		wg.Go(func() { errs[i] = t.sdkErrors.describe(shutdown(ctx)) })
 	}
 	wg.Wait()
 	t.shutdownFuncs = nil
 	err := errors.Join(errs...)
-	if exportErr := t.exportErr.Swap(nil); exportErr != nil {
-		return errors.Join(*exportErr, err)
+	if exportErr := t.sdkErrors.takeLatest(); exportErr != nil {
+		return errors.Join(exportErr, err)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("no response from the collector within %v: %w", t.flushTimeout, err)
@@ -149,34 +156,21 @@ func (o *Options) resource(ctx context.Context) (*resource.Resource, error) {
 	if o.Instance != "" {
 		attributes = append(attributes, semconv.ServiceInstanceID(o.Instance))
 	}
-	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(), resource.WithProcessPID(),
+	return resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(), resource.WithProcessPID(),
 		resource.WithAttributes(attributes...), resource.WithFromEnv())
-	if err != nil {
-		err = fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err)
-	}
-	return res, err
 }
 
 // commandFlushTimeout returns the time for which a CLI command waits for the collector at exit.
-func commandFlushTimeout() time.Duration {
-	_, value := otlpSetting("TRACES", "TIMEOUT")
-	millis, err := strconv.ParseInt(value, 10, 64)
-	if err != nil { // unset
-		return defaultCommandFlushTimeout
-	}
-	return time.Duration(min(millis, ShutdownTimeout.Milliseconds())) * time.Millisecond
-}
-
-// handleSDKErrors logs the SDK's internal errors. For a CLI command, which has no log, it also
-// saves the latest one for Shutdown.
-func (t *Telemetry) handleSDKErrors(o Options) {
-	logger := t.Logger
-	t.handleError = func(err error) {
-		err = withProtocolHint(err)
-		logger.Warn("telemetry failed", "error", err)
-		if o.Command {
-			t.exportErr.Store(&err)
+func commandFlushTimeout(traces *signal) time.Duration {
+	for _, variable := range traces.otlpVariables("TIMEOUT") {
+		millis, err := strconv.ParseInt(traces.get(variable), 10, 64)
+		switch {
+		case err != nil || millis < 0:
+		case millis == 0 || millis > ShutdownTimeout.Milliseconds(): // 0 means no limit
+			return ShutdownTimeout
+		default:
+			return time.Duration(millis) * time.Millisecond
 		}
 	}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(t.handleError))
+	return defaultCommandFlushTimeout
 }

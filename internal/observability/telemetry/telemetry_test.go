@@ -192,7 +192,7 @@ func TestEndpointEnablesTraces(t *testing.T) {
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_EXPORTER=none", 0, ""},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=tRUe", 0, ""},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=FALSE", 1, ""},
-		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=1", 0, "assuming true"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=1", 1, "assuming false"},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=yes", 1, "assuming false"},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=0", 1, "invalid OTEL_SDK_DISABLED"},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_EXPORTER_OTLP_PROTOCOL=x", 1, "invalid OTEL_EXPORTER_OTLP_PROTOCOL"},
@@ -293,8 +293,9 @@ func TestExporterListsAndJSON(t *testing.T) {
 	}
 }
 
-func TestDefaultSampler(t *testing.T) {
+func TestSampler(t *testing.T) {
 	tier.System(t)
+	const ratio = "parentbased_traceidratio"
 	parent := trace.NewSpanContext(
 		trace.SpanContextConfig{
 			TraceID:    trace.TraceID{1},
@@ -304,19 +305,20 @@ func TestDefaultSampler(t *testing.T) {
 		},
 	)
 	for _, test := range []struct {
-		name     string
-		argument string
-		parent   trace.SpanContext
-		inRange  func(int) bool // checks the number of sampled spans out of 10,000
+		name, sampler, argument string
+		parent                  trace.SpanContext
+		inRange                 func(int) bool // checks the number of sampled spans out of 10,000
 	}{
-		{"default ratio", "", trace.SpanContext{}, func(n int) bool { return n > 20 && n < 400 }},
-		{"configured ratio", "0.5", trace.SpanContext{}, func(n int) bool { return n > 4000 && n < 6000 }},
-		{"sampled parent", "", parent, func(n int) bool { return n == 10_000 }},
+		{"default", "", "", trace.SpanContext{}, func(n int) bool { return n == 10_000 }},
+		{"unsampled parent", "", "", parent.WithTraceFlags(0), func(n int) bool { return n == 0 }},
+		{"ratio", ratio, "0.01", trace.SpanContext{}, func(n int) bool { return n > 20 && n < 400 }},
+		{"sampled parent", ratio, "0.01", parent, func(n int) bool { return n == 10_000 }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			receiver := otlptest.Start(t)
 			setEnv(t, map[string]string{
 				"OTEL_EXPORTER_OTLP_ENDPOINT": receiver.HTTP,
+				"OTEL_TRACES_SAMPLER":         test.sampler,
 				"OTEL_TRACES_SAMPLER_ARG":     test.argument,
 			})
 			tracer := setup(t, telemetry.Options{Service: "lockd"}).TracerProvider.Tracer("test")
@@ -338,26 +340,28 @@ func TestDefaultSampler(t *testing.T) {
 // metrics still work.
 func TestInvalidEnvironmentIsReported(t *testing.T) {
 	for _, test := range []struct{ variable, value, want string }{
-		{"OTEL_TRACES_EXPORTER", "zipkin", `invalid OTEL_TRACES_EXPORTER "zipkin" (use none, or one or more of otlp`},
-		{"OTEL_METRICS_EXPORTER", "statsd", `invalid OTEL_METRICS_EXPORTER "statsd"`},
-		{"OTEL_LOGS_EXPORTER", "syslog", `invalid OTEL_LOGS_EXPORTER "syslog"`},
-		{"OTEL_SDK_DISABLED", "yes", `invalid OTEL_SDK_DISABLED "yes" (use true or false)`},
-		{"OTEL_TRACES_SAMPLER", "often", `invalid OTEL_TRACES_SAMPLER "often" (use one of always_on`},
-		{"OTEL_TRACES_SAMPLER_ARG", "1.5", `invalid OTEL_TRACES_SAMPLER_ARG "1.5" (use a number from 0 to 1)`},
+		{"OTEL_TRACES_EXPORTER", "zipkin", `invalid OTEL_TRACES_EXPORTER (use none, or one or more of otlp`},
+		{"OTEL_METRICS_EXPORTER", "statsd", `invalid OTEL_METRICS_EXPORTER`},
+		{"OTEL_LOGS_EXPORTER", "syslog", `invalid OTEL_LOGS_EXPORTER`},
+		{"OTEL_SDK_DISABLED", "yes", `invalid OTEL_SDK_DISABLED (use true or false)`},
+		{"OTEL_TRACES_SAMPLER", "often", `invalid OTEL_TRACES_SAMPLER (use one of always_on`},
+		{"OTEL_TRACES_SAMPLER_ARG", "0.5", `OTEL_TRACES_SAMPLER_ARG has no effect; set OTEL_TRACES_SAMPLER=`},
 		{"OTEL_RESOURCE_ATTRIBUTES", "nothing", `OTEL_RESOURCE_ATTRIBUTES: `},
-		{"OTEL_EXPORTER_OTLP_PROTOCOL", "udp", `invalid OTEL_EXPORTER_OTLP_PROTOCOL "udp" (use one of grpc`},
-		{"OTEL_EXPORTER_OTLP_COMPRESSION", "zstd", `invalid OTEL_EXPORTER_OTLP_COMPRESSION "zstd"`},
-		{"OTEL_EXPORTER_OTLP_INSECURE", "1", `invalid OTEL_EXPORTER_OTLP_INSECURE "1" (use true or false)`},
-		{"OTEL_EXPORTER_OTLP_TIMEOUT", "10s", `invalid OTEL_EXPORTER_OTLP_TIMEOUT "10s" (use a number of milli`},
-		{"OTEL_METRIC_EXPORT_INTERVAL", "-1", `invalid OTEL_METRIC_EXPORT_INTERVAL "-1"`},
-		{"OTEL_METRICS_EXEMPLAR_FILTER", "all", `invalid OTEL_METRICS_EXEMPLAR_FILTER "all"`},
-		{"OTEL_EXPORTER_OTLP_METRICS_PROTOCOL", "x", `invalid OTEL_EXPORTER_OTLP_METRICS_PROTOCOL "x"`},
+		{"OTEL_EXPORTER_OTLP_PROTOCOL", "udp", `invalid OTEL_EXPORTER_OTLP_PROTOCOL (use one of grpc`},
+		{"OTEL_EXPORTER_OTLP_COMPRESSION", "zstd", `OTEL_EXPORTER_OTLP_COMPRESSION is set to an invalid value`},
+		{"OTEL_EXPORTER_OTLP_INSECURE", "1", `invalid OTEL_EXPORTER_OTLP_INSECURE (use true or false)`},
+		{"OTEL_EXPORTER_OTLP_TIMEOUT", "10s", `invalid OTEL_EXPORTER_OTLP_TIMEOUT (`},
+		{"OTEL_METRIC_EXPORT_INTERVAL", "-1", `invalid OTEL_METRIC_EXPORT_INTERVAL`},
+		{"OTEL_BSP_SCHEDULE_DELAY", "0", `invalid OTEL_BSP_SCHEDULE_DELAY (use a whole number`},
+		{"OTEL_EXPORTER_OTLP_HEADERS", "a", `invalid OTEL_EXPORTER_OTLP_HEADERS (`},
+		{"OTEL_METRICS_EXEMPLAR_FILTER", "all", `invalid OTEL_METRICS_EXEMPLAR_FILTER`},
+		{"OTEL_EXPORTER_OTLP_METRICS_PROTOCOL", "x", `invalid OTEL_EXPORTER_OTLP_METRICS_PROTOCOL`},
 	} {
 		t.Run(test.variable, func(t *testing.T) {
 			vars := map[string]string{
 				"OTEL_TRACES_EXPORTER":        "otlp",
 				"OTEL_METRICS_EXPORTER":       "otlp",
-				"OTEL_EXPORTER_OTLP_ENDPOINT": "http://127.0.0.1:1",
+				"OTEL_EXPORTER_OTLP_ENDPOINT": "https://127.0.0.1:1",
 			}
 			vars[test.variable] = test.value
 			setEnv(t, vars)

@@ -3,8 +3,10 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // An Environment is the environment of a node that another process, such as systemd, starts.
@@ -24,6 +26,7 @@ func (e Environment) Get(name string) string { return e.Variables[name].Value }
 func (e Environment) Load(flags FlagSet, onCommandLine func(name string) bool) (*Config, error) {
 	file := cmp.Or(os.Getenv("LOCKD_CONFIG"), e.resolve(e.Get("LOCKD_CONFIG")))
 	return load(file, func(c *Config) []error {
+		c.environment = e
 		errs := c.readVariables(e)
 		for _, path := range []*string{
 			&c.DataDir, &c.TLSCert, &c.TLSKey, &c.TLSCA, &c.TLSClientCA, &c.AccessFile, &c.GossipKeyFile,
@@ -35,6 +38,21 @@ func (e Environment) Load(flags FlagSet, onCommandLine func(name string) bool) (
 		}
 		return errs
 	})
+}
+
+// TelemetryEnv returns the node's OTEL_* variables. Those of this process take precedence.
+func (c *Config) TelemetryEnv() map[string]string {
+	vars := map[string]string{}
+	for name, variable := range c.environment.Variables {
+		vars[name] = variable.Value
+	}
+	for _, pair := range os.Environ() {
+		if name, value, _ := strings.Cut(pair, "="); value != "" {
+			vars[name] = value
+		}
+	}
+	maps.DeleteFunc(vars, func(name, _ string) bool { return !strings.HasPrefix(name, "OTEL_") })
+	return vars
 }
 
 // resolve returns the path at which this process finds a file of the node.

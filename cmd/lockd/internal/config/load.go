@@ -29,6 +29,8 @@ type Config struct {
 	mistakes map[string]mistake
 	// intended maps the name of a setting to the items that are never mistakes.
 	intended map[string][]string
+	// environment is that of the installed node, if the settings are from its unit.
+	environment Environment
 }
 
 // A FlagSet provides the values of flags and their environment variables. *cli.Context implements
@@ -325,27 +327,6 @@ func (c *Config) Print(w io.Writer) error {
 	}
 	_, err = w.Write(out)
 	return err
-}
-
-// secretWords lists substrings of variable names. If the name of an environment variable contains
-// one of them, its value is masked.
-var secretWords = []string{"HEADERS", "KEY", "SECRET", "PASSWORD", "TOKEN", "CREDENTIAL"}
-
-// TelemetryEnv returns the sorted OTEL_* variables in environ, with secret values masked.
-func TelemetryEnv(environ []string) []string {
-	var vars []string
-	for _, v := range environ {
-		name, _, _ := strings.Cut(v, "=")
-		if !strings.HasPrefix(name, "OTEL_") {
-			continue
-		}
-		if slices.ContainsFunc(secretWords, func(w string) bool { return strings.Contains(name, w) }) {
-			v = name + "=(masked)"
-		}
-		vars = append(vars, v)
-	}
-	slices.Sort(vars)
-	return vars
 }
 
 // settingName converts a key of the file to the name of its setting. The spelling of the flag is

@@ -127,6 +127,11 @@ func TestTraceIsExportedOnEveryExit(t *testing.T) {
 				t.Errorf("got spans %+v, want the root and %v, without the command's arguments",
 					spans, slices.Collect(maps.Keys(test.children)))
 			}
+			for _, span := range spans {
+				if errorType := span.Attributes["error.type"]; (errorType != "") != (span.Status == failed) {
+					t.Errorf("%s has status %s and error.type %q", span.Name, span.Status, errorType)
+				}
+			}
 			for name, want := range test.children {
 				parent := root
 				if name == "lockd.command" {
@@ -176,9 +181,9 @@ func TestLockPassesTraceContext(t *testing.T) {
 		},
 		{"TRACEPARENT=junk TRACESTATE=k=v", `00-\w{32}-\w{16}-01\|`, true},
 		{"OTEL_TRACES_SAMPLER=always_off", `00-\w{32}-\w{16}-00\|`, false},
-		{"OTEL_TRACES_SAMPLER_ARG=0", `00-\w{32}-\w{16}-00\|`, false},
+		{"OTEL_TRACES_SAMPLER=traceidratio OTEL_TRACES_SAMPLER_ARG=0", `00-\w{32}-\w{16}-00\|`, false},
 		{"OTEL_TRACES_EXPORTER=none", `\|`, false},
-		{"OTEL_SDK_DISABLED=1", `\|`, false},
+		{"OTEL_SDK_DISABLED=true", `\|`, false},
 	} {
 		p := clitest.NewProcess(t, endpoint, "lock", "a", "-c", `echo "$TRACEPARENT|$TRACESTATE"`)
 		receiver := withCollector(t, p, strings.Fields(test.env)...)

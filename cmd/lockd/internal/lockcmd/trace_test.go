@@ -18,8 +18,8 @@ func TestLockToleratesTelemetrySettings(t *testing.T) {
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, test := range []struct{ variable, wantText string }{
-		{"OTEL_TRACES_EXPORTER=zipkin", `telemetry configuration: invalid OTEL_TRACES_EXPORTER "zipkin"`},
-		{"OTEL_SDK_DISABLED=yes", `telemetry configuration: invalid OTEL_SDK_DISABLED "yes"`},
+		{"OTEL_TRACES_EXPORTER=zipkin", `telemetry configuration: invalid OTEL_TRACES_EXPORTER (`},
+		{"OTEL_SDK_DISABLED=yes", `telemetry configuration: invalid OTEL_SDK_DISABLED (`},
 		{"OTEL_LOGS_EXPORTER=anything", ""},
 		{"OTEL_METRICS_EXPORTER=prometheus", ""},
 		{"OTEL_METRICS_EXPORTER=console", `"lockd-command"`},
@@ -43,8 +43,8 @@ func TestTracingProblemsDoNotReachScripts(t *testing.T) {
 	endpoint := clitest.StartServer(t)
 	collector := "OTEL_EXPORTER_OTLP_ENDPOINT=http://" + clitest.ClosedAddress(t)
 	for env, want := range map[string]string{
-		"OTEL_SDK_DISABLED=0":                          `invalid OTEL_SDK_DISABLED "0"`,
-		"OTEL_SDK_DISABLED=1":                          `invalid OTEL_SDK_DISABLED "1"`,
+		"OTEL_SDK_DISABLED=0":                          `invalid OTEL_SDK_DISABLED (`,
+		"OTEL_SDK_DISABLED=1":                          `invalid OTEL_SDK_DISABLED (`,
 		"OTEL_EXPORTER_OTLP_ENDPOINT=127.0.0.1:4317":   "invalid OTEL_EXPORTER_OTLP_ENDPOINT",
 		collector + " OTEL_EXPORTER_OTLP_PROTOCOL=udp": "invalid OTEL_EXPORTER_OTLP_PROTOCOL",
 		collector + " OTEL_TRACES_SAMPLER=xray":        "invalid OTEL_TRACES_SAMPLER",
