@@ -25,7 +25,6 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
-	"github.com/lockd/lockd/session"
 )
 
 // Default values for the fields of [Config].
@@ -42,9 +41,9 @@ const (
 	DefaultHeartbeat    = 60 * time.Millisecond
 	DefaultElection     = time.Second
 	// DefaultWaitFor is the default length of the embargo, the period after a restore or recovery
-	// during which no locks are granted. It is long enough for every session of the old cluster to
-	// expire: 10 minutes.
-	DefaultWaitFor = session.MaxTTL
+	// during which no locks are granted. It is long enough for every lease of the old cluster to
+	// expire: 30 days. [Server.EndWait] ends it earlier.
+	DefaultWaitFor = locktable.MaxLeaseTTL
 )
 
 // Off disables a port when it is used as Config.ListenHTTP or Config.ListenGossip.

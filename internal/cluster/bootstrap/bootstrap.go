@@ -163,7 +163,7 @@ func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 	if b.identity.Bootstrapped {
 		result.Log, result.Voters, err = b.openLog()
 	} else {
-		result.Log, err = b.createLog(voters)
+		result.Log, err = b.createLog(ctx, p, voters)
 		result.Identity = *b.identity
 	}
 	if err != nil {
@@ -267,13 +267,13 @@ func (b *bootstrap) resolveCluster(ctx context.Context, p *raftPort) ([]raft.Pee
 }
 
 // createLog creates the node's log. The log is empty unless this node creates the cluster.
-func (b *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
+func (b *bootstrap) createLog(ctx context.Context, p *raftPort, voters []raft.Peer) (raft.Storage, error) {
 	log, err := b.nodeStore.OpenLog(*b.identity)
 	if err != nil {
 		return nil, err
 	}
 	if b.identity.Bootstraps() {
-		err = b.createCluster(log, voters)
+		err = b.createCluster(log, voters, b.creationTime(ctx, p, voters))
 	}
 	if err == nil {
 		err = b.Participant.commit()
@@ -286,7 +286,7 @@ func (b *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
 
 // createCluster writes the cluster's first entry. The entry is not stored in any log; it is part of
 // the initial state, which the other nodes receive as a snapshot.
-func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
+func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer, now time.Time) error {
 	if r := b.identity.Restored; r != nil && b.State.AppliedIndex() < r.Index {
 		return errors.Join(
 			errors.New("the restored state is missing: "+restoreAdvice),
@@ -294,7 +294,7 @@ func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
 	}
 	var lastToken uint64
 	b.State.View(func(t *locktable.Table) { lastToken = t.Counter() })
-	initial, err := incarnation.NewCommand(b.identity.Restored, max(b.TokenFloor, lastToken), time.Now())
+	initial, err := incarnation.NewCommand(b.identity.Restored, max(b.TokenFloor, lastToken), now)
 	if err != nil {
 		return fmt.Errorf("create the cluster: %w", err)
 	}

@@ -40,6 +40,7 @@ func TestMixedUpgradeOnNetwork(t *testing.T) {
 		"open":       `audit|access_file|no_loopback_trust|tls_\w+|gossip_key_file`,
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			f := &networkFleet{fleet: newFleet(t, 0, false), lab: netlab.New(t, operatorHost+1, 1), oldBinary: old}
 			f.deploy(regexp.MustCompile(`(?m)^(` + omitted + `):.*\n`))
 			isOpen, config := name == "open", client.Config{Dial: f.lab.Dial(operatorHost)}

@@ -71,7 +71,9 @@ public final class Codes {
             case ALREADY_HELD -> new Meaning(ErrorCode.ALREADY_HELD, "already held");
             case 11 -> new Meaning(ErrorCode.WRONG_KIND, "in use as another kind of lock");
             case INVALID, 100, 102 -> new Meaning(ErrorCode.INVALID, "invalid request");
-            case EMBARGO -> new Meaning(ErrorCode.EMBARGO, "the cluster was restored and grants no locks yet");
+            case EMBARGO -> new Meaning(ErrorCode.EMBARGO,
+                    "the cluster was restored and grants no locks until lockd cluster end-wait is run "
+                            + "or its embargo ends");
             case 17 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the session has too many holds");
             case 18 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the session has too many waits");
             case 19 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the lock has too many waiters");
