@@ -107,6 +107,10 @@ func runServe(ctx context.Context, c *command.Context) error {
 	}
 	cfg, tls, err := d.settings.Node()
 	if c.Flags.Bool("check-config") {
+		vars := d.settings.TelemetryEnv()
+		for _, problem := range telemetry.Check(func(name string) string { return vars[name] }) {
+			d.Warnf("%v", problem)
+		}
 		if gatewayErr := checkInstalledGateway(ctx, c); err != nil || gatewayErr != nil {
 			return exit.Join([]error{err, gatewayErr})
 		}
@@ -143,9 +147,6 @@ func (d *daemon) printSettings(w io.Writer) error {
 	vars := d.settings.TelemetryEnv()
 	for _, name := range slices.Sorted(maps.Keys(vars)) {
 		fmt.Fprintf(w, "# %s=%s\n", name, output.Sanitize(telemetry.Mask(name, vars[name])))
-	}
-	for _, problem := range telemetry.Check(func(name string) string { return vars[name] }) {
-		d.Warnf("%v", problem)
 	}
 	return nil
 }
