@@ -9,7 +9,7 @@
 //
 // The Secrets are not part of the manifests either:
 //
-//   - NAME-generated contains all keys and credentials, so that one write creates a consistent set.
+//   - NAME-generated has all keys and credentials, so that one write creates a consistent set.
 //   - NAME-client is derived from it, and contains the CA's certificate and the clients' credential.
 //
 // The pods write these objects with server-side apply. RBAC can restrict that request to one name,

@@ -28,8 +28,8 @@ func newSecret(name string, files map[string][]byte) secret {
 // EnsureSecrets creates the Secrets of the installation that do not exist. It never changes an
 // existing one, and any number of pods can call it concurrently. A call that fails can be repeated.
 //
-// EnsureSecrets fails if new keys would split a cluster or lock out its clients. dataDir is the data
-// directory of the calling pod.
+// EnsureSecrets fails if new keys would split a cluster or lock out its clients. dataDir is the
+// data directory of the calling pod.
 func (i Installation) EnsureSecrets(ctx context.Context, api API, dataDir string) error {
 	return api.withClient(func(c *client) error {
 		// Read the clients' Secret first, because another pod writes it last.
