@@ -1,6 +1,7 @@
 package lockd_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
@@ -82,10 +84,21 @@ func TestNodeOnANetworkCreatesAClusterOnlyOnRequest(t *testing.T) {
 					n.Start()
 					sim.wantWaiting(n, "is its volume mounted?")
 				}
+				cl := testcluster.NewClient(t,
+					client.Config{Endpoints: []string{hostIP(0) + ":7400"}, Dial: sim.Net.Host("client").Dial})
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				_, err := cl.TryLease(ctx, "job", time.Hour)
+				wantError(t, "a lease before Init", err, "mount its volume", "lockd cluster init")
 				if err := n.Init(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				sim.awaitMembers("n1", n)
+				if _, err := cl.TryLease(t.Context(), "job", time.Hour); err != nil {
+					t.Errorf("lease after Init: %v", err)
+				}
+				if err := cl.Close(t.Context()); err != nil {
+					t.Error(err)
+				}
 				n.Crash()
 				n.Start()
 				sim.awaitMembers("n1", n)

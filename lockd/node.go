@@ -13,6 +13,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/buildinfo"
@@ -73,12 +74,13 @@ type node struct {
 	insecureClients tlsmux.Clients
 	tlsMismatches   tcp.MismatchLog
 
-	initRequests bootstrap.InitRequests
-	finder       *bootstrap.Finder
-	monitor      *bootstrap.Monitor     // nil until the node has joined
-	participant  *bootstrap.Participant // set at the start of join
-	bootstrapErr lastError              // why the node has not joined yet
-	opened       chan struct{}          // closed when open has succeeded
+	initRequests  bootstrap.InitRequests
+	initRequested atomic.Bool
+	finder        *bootstrap.Finder
+	monitor       *bootstrap.Monitor     // nil until the node has joined
+	participant   *bootstrap.Participant // set at the start of join
+	bootstrapErr  lastError              // why the node has not joined yet
+	opened        chan struct{}          // closed when open has succeeded
 
 	transport   *tcp.Transport
 	raftAddress string // advertised Raft address
@@ -169,6 +171,9 @@ func (n *node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.applyTLSMode()
+	if n.config.waitsForInit() && !n.id.Bootstrapped && n.id.Restored == nil {
+		n.clientListener = server.NewWaitingListener(n.clientListener, n.clientTLS, n.initAdvice)
+	}
 	n.openAPI()
 	self := wire.Node{ID: uint64(n.id.ID), Name: n.id.Name, Address: n.advertisedClient(), Voter: !n.id.Joins}
 	listed := slices.Concat(n.id.Members, storedMembers(n.config.InitialCluster))

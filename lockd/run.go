@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/observability/metrics"
 	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/platform/host"
@@ -51,6 +52,9 @@ func (n *node) run(ctx, nodeCtx context.Context) (err error) {
 	defer tasks.wg.Wait()
 	serveCtx, stop := context.WithCancel(nodeCtx)
 	defer stop()
+	if l, ok := n.clientListener.(*server.WaitingListener); ok {
+		tasks.wg.Go(func() { l.Run(serveCtx) })
+	}
 	if n.httpListener != nil {
 		tasks.start(serveCtx, "HTTP server", func(ctx context.Context) error {
 			limit := admin.ConnectionLimit(host.MaxOpenFiles())

@@ -77,7 +77,18 @@ func (n *node) requestCluster(ctx context.Context) error {
 	if n.hasJoined() {
 		return bootstrap.ErrHasCluster
 	}
+	n.initRequested.Store(true)
 	return n.initRequests.Create(ctx, n.joined)
+}
+
+// initAdvice returns the error text for the clients of a node that waits for Init, or "" once Init
+// has been called.
+func (n *node) initAdvice() string {
+	if n.initRequested.Load() {
+		return ""
+	}
+	return "the node has no cluster, because its data directory is empty: mount its volume and restart it, " +
+		`or run "lockd cluster init" on its host if this is a new installation`
 }
 
 // Join searches for a cluster at a gossip or Raft address, in the format of membership.ParseSeed.

@@ -16,8 +16,11 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// codeEmbargo is the protocol's error code for a restored cluster that grants no locks yet.
-const codeEmbargo = 16
+// Error codes of the protocol.
+const (
+	codeEmbargo  = 16  // a restored cluster grants no locks yet
+	codeNoLeader = 109 // in response to a status request: the node has no cluster yet
+)
 
 // ExplainError replaces a generic client error with its specific cause, and corrects the hint. If
 // no node was available, it probes each endpoint. Other errors, including nil, are returned
@@ -95,7 +98,10 @@ func (c *Context) diagnoseEndpoint(ctx context.Context, addr string, cfg *tls.Co
 	reqCtx, cancel := context.WithTimeout(ctx, diagnose.StatusTimeout)
 	defer cancel()
 	s, err := cl.Status(reqCtx, addr)
+	rejection, _ := errors.AsType[*client.Error](err)
 	switch {
+	case rejection != nil && rejection.Code == codeNoLeader: // the text explains why the node has no cluster
+		return &exit.Error{Code: exit.Unavailable, Err: err}
 	case err != nil:
 		return diagnose.ProbeClientPort(ctx, addr, cfg)
 	case s.Leader != 0:
