@@ -60,6 +60,32 @@ func (h *harness) powerOutage() bool {
 	return true
 }
 
+// swapAddresses restarts all nodes with their disks at each other's addresses, as when a DHCP
+// server has lost its leases. It must be the last step, because old directories and backups keep
+// the previous addresses.
+func (h *harness) swapAddresses() {
+	h.settle()
+	h.trace("swap addresses")
+	h.crashAll()
+	machines := h.inService()
+	var hosts []string
+	for _, m := range h.shuffled(machines) {
+		hosts = append(hosts, m.host)
+	}
+	for i, m := range machines {
+		m.host = hosts[i]
+		if m.flags.tls != tlsOff {
+			h.issueNodeCertificate(m) // Clients verify the address.
+		}
+	}
+	for _, m := range machines {
+		if !m.flags.isStandalone() {
+			h.updateList(m)
+		}
+	}
+	h.startAll(machines)
+}
+
 // loseDisk restarts a machine with an empty directory and unchanged flags.
 func (h *harness) loseDisk() bool {
 	m := h.pickVictim()

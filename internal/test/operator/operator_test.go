@@ -183,6 +183,9 @@ func (h *harness) runSteps(seed uint64, completed *sync.Map) {
 			h.pause()
 		}
 	}
+	if h.oneIn(2) {
+		h.swapAddresses()
+	}
 	h.settle()
 	h.check()
 	h.checkLeases()
