@@ -30,8 +30,8 @@ const (
 	fileMode       = 0o600
 	warnInterval   = time.Minute // minimum interval between warnings about lost records
 
-	// The log leaves a third of its volume free, up to maxReserve bytes. That exceeds the free space
-	// below which a node on the same volume rejects new locks by default.
+	// The log leaves a third of its volume free, up to maxReserve bytes. That exceeds the free
+	// space below which a node on the same volume rejects new locks by default.
 	maxReserve     = 1 << 30
 	reserveDivisor = 3
 )

@@ -147,7 +147,7 @@ func runSetup(_ context.Context, c *command.Context) error {
 	return nil
 }
 
-// printCommand prints a line of shell to standard error, without a prefix, so that it can be pasted.
+// printCommand prints a command to standard error, without a prefix, so that it can be pasted.
 func (b *certBatch) printCommand(format string, args ...any) {
 	if !b.Quiet {
 		fmt.Fprintln(b.Stderr, "  "+output.Sanitize(fmt.Sprintf(format, args...)))
