@@ -138,7 +138,7 @@ type Config struct {
 
 	// BootstrapFile is the path of a file that "lockd setup" has written. It acts like
 	// BootstrapExpect, but only for the first data directory that is started with it, and only for
-	// seven days. It requires Join, and the node must be able to write to the file.
+	// an hour. It requires Join, and the node must be able to write to the file.
 	BootstrapFile string
 
 	// BootstrapRecord, if set, acts like BootstrapExpect, but only until it records a cluster.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -113,6 +114,7 @@ func (sim *simCluster) intrusions(p *pki, ports []string) (achieved []string) {
 		intruder := sim.add(func(c *lockd.Config) { c.Join = []string{seed} })
 		intruder.Start()
 		time.Sleep(3 * time.Second)
+		synctest.Wait()
 		if port == "Raft" {
 			note("raft", !strings.Contains(sim.status(intruder).Waits, "TLS mismatch"))
 		} else {

@@ -159,6 +159,10 @@ func raiseGOMAXPROCS() {
 	}
 }
 
+// maxQuorumWait is how long systemd must allow a node with --protect-quorum to wait for the other
+// voters. The protocol has no value for an unlimited time.
+const maxQuorumWait = 365 * 24 * time.Hour
+
 // run runs the node until a signal stops it.
 func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	raiseGOMAXPROCS()
@@ -211,11 +215,12 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	actions := service.SignalActions{
 		Reload: d.reload, IsOrphaned: d.isOrphaned, ForceStop: server.Close,
 		Stop: func() {
-			d.NotifyStopping(d.settings.DrainTimeout)
-			status := "stopping"
+			status, timeout := "stopping", d.settings.DrainTimeout
 			if d.settings.ProtectQuorum {
 				status += "; may be waiting until the other voters have a quorum"
+				timeout += maxQuorumWait
 			}
+			d.NotifyStopping(timeout)
 			d.Notify("STATUS=" + status)
 			stop()
 		},
