@@ -73,7 +73,7 @@ type Config struct {
 	// has the same effect, even if the Config is not from [ConfigFromEnv].
 	//
 	// Otherwise, a client with a credential and without TLS connects only to loopback addresses. A
-	// connection from Dial is accepted unless it is plain TCP with a remote address on another host.
+	// connection from Dial is accepted unless it is plain TCP to another host.
 	Insecure bool
 
 	// Dial opens a connection to a node. If nil, the client dials TCP.

@@ -215,7 +215,8 @@ func (d *directory) openAddress(
 		if errors.Is(reloadErr, errSlowFiles) && errors.Is(err, ErrUnauthenticated) {
 			err = errors.New(err.Error()) // not permanent, because the file may contain a new credential
 		}
-		err = fmt.Errorf("connect to %s: %w", endpoint, firstError(context.Cause(ctx), withHandshakeHint(err, creds.tls)))
+		err = firstError(context.Cause(ctx), withHandshakeHint(err, creds.tls))
+		err = fmt.Errorf("connect to %s: %w", endpoint, err)
 		if cause := firstError(reloadErr, creds.checkExpiry()); cause != nil {
 			err = fmt.Errorf("%w (%w)", err, cause)
 		}

@@ -163,7 +163,7 @@ class Security:
         return ""
 
     def rejection_hint(self) -> str:
-        """Name the setting whose absence may have made a node end the handshake, if there is one."""
+        """Name the setting whose absence may have made a node end the handshake, if any."""
         if not self._tls.value.context:
             return " (if the node uses TLS, set LOCKD_CACERT or ca_file)"
         if self._certificate:

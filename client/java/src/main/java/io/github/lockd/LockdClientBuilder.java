@@ -306,9 +306,9 @@ public final class LockdClientBuilder {
     }
 
     /**
-     * Allows the {@linkplain #credential credential} to be sent beyond loopback without TLS. It does
-     * not turn off TLS or the verification of certificates. The default is {@code LOCKD_INSECURE},
-     * or else false.
+     * Allows the {@linkplain #credential credential} to be sent beyond loopback without TLS. It
+     * does not turn off TLS or the verification of certificates. The default is
+     * {@code LOCKD_INSECURE}, or else false.
      *
      * @param allowed whether the credential may cross a network in plaintext
      * @return this builder

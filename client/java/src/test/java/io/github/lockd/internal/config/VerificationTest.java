@@ -99,7 +99,8 @@ class VerificationTest {
     }
 
     private static Secrets secrets(SSLContext context, Path ca, String serverName) {
-        return Securities.of(new SecuritySettings(true, context, ca, null, null, serverName, null, null, null)).current();
+        return Securities.of(new SecuritySettings(true, context, ca, null, null, serverName, null, null, null))
+                .current();
     }
 
     private static String assertRejects(Secrets secrets, String host) {
