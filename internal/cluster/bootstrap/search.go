@@ -9,9 +9,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// FindMembers searches for the other nodes of this node's cluster, and returns each with the address
-// at which it responded. It probes the same addresses as a node that has no cluster yet, and those
-// of members, which may have swapped addresses. It skips the members that are connected.
+// FindMembers searches for the other nodes of this node's cluster, and returns each with the
+// address at which it responded. It probes the same addresses as a node that has no cluster yet,
+// and those of members, which may have swapped addresses. It skips the members that are connected.
 func (m *Monitor) FindMembers(ctx context.Context, members []raft.Peer) (found []raft.Peer) {
 	addresses, ambiguousSeeds := m.finder.candidates(ctx)
 	connected := map[string]bool{}
@@ -29,7 +29,7 @@ func (m *Monitor) FindMembers(ctx context.Context, members []raft.Peer) (found [
 			found = append(found, raft.Peer{ID: node.ID, Address: node.address})
 		}
 	}
-	// A seed can be the Raft port of a single node. Its gossip pool has the addresses of the others.
+	// The only seed can be one node's Raft port. That node's gossip pool lists the others.
 	i := slices.IndexFunc(s.members, func(node probeResult) bool {
 		return node.Cluster == m.cluster && node.location != nil && node.location.Gossip != "" &&
 			m.finder.gossip != nil && !m.finder.isAliveInGossip(node.ID)
