@@ -106,7 +106,9 @@ type Config struct {
 	// ClusterName is the name of the cluster. It defaults to DefaultClusterName.
 	ClusterName string
 
-	// DataDir is the data directory. It is created with mode 0700 if it does not exist.
+	// DataDir is the data directory. It is created with mode 0700 if it does not exist. If it is
+	// empty and the node listens beyond loopback, a node without other means to create a cluster
+	// waits for [Server.Init].
 	DataDir string
 
 	// Memory stores all data in memory instead of in DataDir. The data is lost when the process
@@ -119,7 +121,7 @@ type Config struct {
 
 	// InitialCluster lists all nodes of a new cluster and must be the same on each of them. It is
 	// empty for a single node. A node with an empty data directory joins a running cluster if any
-	// listed node belongs to one. The list may change later, except for this node's own entry.
+	// listed node belongs to one. The list may change later.
 	//
 	// Prefer Join. If all listed nodes lose their data directories, InitialCluster creates an empty
 	// cluster, which grants locks that clients still hold.

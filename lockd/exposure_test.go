@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
@@ -277,5 +278,36 @@ func TestCheckNodeProtectsRaftPort(t *testing.T) {
 		defer func() { _ = conn.Close() }()
 		_, err = conn.Read(make([]byte, 1))
 		wantError(t, "read from the Raft port", err, "bad certificate")
+	})
+}
+
+func TestOnlyLocalInitOfSingleNodeNeedsNoIdentity(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		p := newPKI(t)
+		n := sim.add(func(c *lockd.Config) {
+			p.expose(c, []string{"Client"}, security{cert: true, anonymous: `watch: ""`})
+			c.Name = hostIP(0) // BubbleHTTP listens on the node's name
+			testcluster.BubbleHTTP(0, c)
+		}, onDisk(t, func(*lockd.Config) {}))
+		n.Start()
+		sim.wantWaiting(n, "lockd cluster init")
+		for _, step := range []struct {
+			host, method, path string
+			want               int
+		}{
+			{hostIP(0), http.MethodPost, "/cluster/init", http.StatusUnauthorized},
+			{"localhost", http.MethodPost, "/keyring", http.StatusUnauthorized},
+			{"localhost", http.MethodGet, "/status", http.StatusOK},
+			{"localhost", http.MethodPost, "/cluster/init", http.StatusOK},
+			{"localhost", http.MethodGet, "/status", http.StatusUnauthorized},
+		} {
+			got, body := sim.httpDo(n, step.method, step.path, p.anonymousTLS, func(r *http.Request) {
+				r.Host = step.host
+				r.Header.Set("Content-Type", "application/json")
+			})
+			if got != step.want {
+				t.Errorf("%+v: got %d %s", step, got, body)
+			}
+		}
 	})
 }

@@ -24,7 +24,7 @@ func (n *node) handler() http.Handler {
 		guarded := admin.Authorize(h, n.authorize)
 		trustLoopback := n.trustsLoopback()
 		h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if trustLoopback && admin.IsLocal(r) {
+			if (trustLoopback && admin.IsLocal(r)) || n.isLocalInit(r) {
 				unguarded.ServeHTTP(w, r)
 			} else {
 				guarded.ServeHTTP(w, r)
@@ -40,6 +40,14 @@ func (n *node) handler() http.Handler {
 	return tlsmux.Handler(h)
 }
 
+// isLocalInit reports whether a local request belongs to the "lockd cluster init" of a single node.
+// That command needs no identity, because the node has no state yet, and its rules may name no
+// administrator.
+func (n *node) isLocalInit(r *http.Request) bool {
+	isInit := r.URL.Path == "/cluster/init" || r.URL.Path == "/status"
+	return isInit && admin.IsLocal(r) && !n.config.isMultiNode() && !n.hasJoined()
+}
+
 // requireProtection wraps h so that it serves only encrypted and authenticated requests, apart from
 // probes, metrics and local requests. In a transitional TLS mode, it records the other requests
 // instead of rejecting them.
@@ -47,7 +55,7 @@ func (n *node) requireProtection(h http.Handler) http.Handler {
 	usesTLS, mode := n.httpUsesTLS(), n.config.TLSMode
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		isScrape := r.URL.Path == "/metrics" // any access rules still apply
-		isTrusted := n.access == nil && admin.IsLocal(r)
+		isTrusted := (n.access == nil && admin.IsLocal(r)) || n.isLocalInit(r)
 		if admin.IsProbe(r) || (isScrape && n.access == nil) || isTrusted {
 			h.ServeHTTP(w, r)
 			return

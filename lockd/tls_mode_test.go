@@ -133,8 +133,10 @@ func (sim *simCluster) httpGet(n *testcluster.Node, path string, config *tls.Con
 	return sim.httpDo(n, http.MethodGet, path, config)
 }
 
-// httpDo is like httpGet, with any method.
-func (sim *simCluster) httpDo(n *testcluster.Node, method, path string, config *tls.Config) (status int, body string) {
+// httpDo is like httpGet, with any method, and applies edits to the request.
+func (sim *simCluster) httpDo(
+	n *testcluster.Node, method, path string, config *tls.Config, edits ...func(*http.Request),
+) (status int, body string) {
 	sim.t.Helper()
 	dial := sim.dialFrom("browser", config)
 	browser := http.Client{Transport: &http.Transport{
@@ -144,6 +146,9 @@ func (sim *simCluster) httpDo(n *testcluster.Node, method, path string, config *
 	request, err := http.NewRequestWithContext(sim.t.Context(), method, "http://"+n.Config.ListenHTTP+path, nil)
 	if err != nil {
 		sim.t.Fatal(err)
+	}
+	for _, edit := range edits {
+		edit(request)
 	}
 	response, err := browser.Do(request)
 	if err != nil {

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"math"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -32,20 +31,6 @@ func MaxOpenFiles() uint64 {
 		return 0
 	}
 	return limit.Cur
-}
-
-// processLimit returns the usable memory under the process's resource limits. The limits apply to
-// reserved address space, and the Go runtime keeps freed memory reserved, so only half of a limit
-// is counted as usable.
-func processLimit() uint64 {
-	limit := uint64(math.MaxInt64)
-	for _, resource := range []int{syscall.RLIMIT_DATA, syscall.RLIMIT_AS} {
-		var l syscall.Rlimit
-		if syscall.Getrlimit(resource, &l) == nil {
-			limit = min(limit, l.Cur/2)
-		}
-	}
-	return limit
 }
 
 // ClockSync returns the kernel's clock state. Adjtimex changes nothing when no mode is set.

@@ -3,7 +3,6 @@
 package host
 
 import (
-	"math"
 	"os"
 
 	"github.com/lockd/lockd/lockd/nodetypes"
@@ -16,8 +15,6 @@ func MaxOpenFiles() uint64 { return 0 }
 
 // ClockSync returns the zero value, because the clock state is unknown on this system.
 func ClockSync() nodetypes.ClockSync { return nodetypes.ClockSync{} }
-
-func processLimit() uint64 { return math.MaxInt64 }
 
 func unsuitableFileSystem(string) string { return "" }
 

@@ -142,8 +142,8 @@ func (r *Report) CheckDuplicateNames(members []lockd.NodeState) {
 }
 
 // JoinAdvice returns the advice for a node without a cluster. It suggests "cluster join" and
-// "cluster init" only if the node accepts those commands, which requires that it uses gossip and
-// has no --initial-cluster list.
+// "cluster init" only if the node accepts those commands, which requires that it has no
+// --initial-cluster list. A join also needs gossip.
 func JoinAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 	switch {
 	case s.WaitsCode == lockd.CodeTLSMismatch:
@@ -153,7 +153,9 @@ func JoinAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 	case slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.Status == "alive" && g.Cluster != "" }):
 		return "a cluster is running, and its leader admits this node automatically: check that it has a leader, " +
 			"and that the nodes can reach each other's Raft ports"
-	case len(s.InitialCluster) > 0 || len(gossip) == 0:
+	case len(s.InitialCluster) == 0 && len(gossip) == 0:
+		return "mount the node's volume and restart it; for a new installation, run lockd cluster init"
+	case len(s.InitialCluster) > 0:
 		return "for a new cluster, start all listed nodes with the same --initial-cluster; " +
 			"to join a running one, make sure that it has a leader and that this node can reach the Raft port " +
 			"of a member in the list"
