@@ -49,6 +49,7 @@ var featureScenarios = map[string]string{
 	"Watches":                       "watch has no gaps",
 	"Token checks":                  "exclusive",
 	"Certificate renewal":           "renewed certificate",
+	"Credentials without TLS":       "plaintext credential",
 	"Credential rotation":           "renewed credential",
 }
 
