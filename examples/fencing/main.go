@@ -1,18 +1,16 @@
 // Fencing shows how fencing tokens protect a resource. A holder pauses, loses its lock to another
 // client, and then tries to write. The store rejects the write because its token is stale.
 //
-//	go run ./examples/fencing -endpoints 127.0.0.1:7400
+//	go run ./examples/fencing
 package main
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -21,11 +19,9 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
-	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), os.Stdout); err != nil {
+	if err := run(ctx, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "fencing:", err)
 		os.Exit(1)
 	}
@@ -56,8 +52,8 @@ func (s *Store) Put(ctx context.Context, key, value string, floor, token uint64)
 
 // run acts as both holders. It breaks the first hold to simulate its expiry during a long pause,
 // which the cluster cannot distinguish from a crash.
-func run(ctx context.Context, endpoints []string, out io.Writer) error {
-	c, err := client.New(client.Config{Endpoints: endpoints})
+func run(ctx context.Context, out io.Writer) error {
+	c, err := client.NewFromEnv()
 	if err != nil {
 		return err
 	}

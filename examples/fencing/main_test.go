@@ -14,8 +14,9 @@ import (
 func TestFencing(t *testing.T) {
 	tier.System(t)
 	cluster := testcluster.Start(t, 3)
+	t.Setenv("LOCKD_ENDPOINTS", strings.Join(cluster.Endpoints(), ","))
 	var out bytes.Buffer
-	if err := run(t.Context(), cluster.Endpoints(), &out); err != nil {
+	if err := run(t.Context(), &out); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(out.String(), "first token is stale") {

@@ -76,7 +76,7 @@ func (fx *fixture) startDriver(env ...string) *driver {
 	fx.must(err)
 	stdout, err := cmd.StdoutPipe()
 	fx.must(err)
-	fx.must(cmd.Start())
+	fx.onHost(cmd.Start)
 	d.pid, d.stdin = cmd.Process.Pid, stdin
 	go d.read(stdout)
 	fx.Cleanup(func() {

@@ -36,6 +36,19 @@ type fixture struct {
 	// otherClient is a Go client that bypasses the proxy. It competes for locks and reads cluster
 	// state.
 	otherClient *client.Client
+	// enterHost calls a function in the network namespace of the proxies and drivers. It is nil if
+	// they share that of the test.
+	enterHost func(func() error) error
+}
+
+// onHost calls f, which creates a socket or a process, on the host of the proxies and drivers.
+func (fx *fixture) onHost(f func() error) {
+	fx.Helper()
+	if fx.enterHost == nil {
+		fx.must(f())
+		return
+	}
+	fx.must(fx.enterHost(f))
 }
 
 func (fx *fixture) startCluster(nodes int, accessFile string) {

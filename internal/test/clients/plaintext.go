@@ -3,27 +3,11 @@
 package clients
 
 import (
-	"net"
-	"net/netip"
 	"strings"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
-
-// startRemoteProxy starts a proxy on an address of this host that is not a loopback address.
-func (fx *fixture) startRemoteProxy() *proxy {
-	addresses, err := net.InterfaceAddrs()
-	fx.must(err)
-	for _, address := range addresses {
-		prefix, err := netip.ParsePrefix(address.String())
-		if ip := prefix.Addr(); err == nil && ip.Is4() && !ip.IsLoopback() {
-			return fx.startProxy(ip.String())
-		}
-	}
-	fx.Skip("this host has no IPv4 address other than loopback")
-	return nil
-}
 
 // accepted returns the number of connections since the last reset.
 func (p *proxy) accepted() int {
@@ -44,7 +28,7 @@ func (fx *fixture) checkContains(text string, parts ...string) {
 // plaintextCredential checks that a credential leaves loopback without TLS only by choice.
 func plaintextCredential(fx *fixture) {
 	fx.startBillingCluster()
-	remote := fx.startRemoteProxy()
+	remote := fx.startProxy(fx.moveToOwnHost())
 	connect := func(endpoint, variable string, insecure bool) *driver {
 		d := fx.startDriver("LOCKD_INSECURE=" + variable)
 		r := d.connectRequest(longTTL)
@@ -71,7 +55,7 @@ func plaintextCredential(fx *fixture) {
 // While the proxy is down, the client must neither use the node's own address nor give up.
 func advertisedAddressGetsNoCredential(fx *fixture) {
 	fx.startBillingCluster()
-	remote := fx.startRemoteProxy()
+	remote := fx.startProxy(fx.moveToOwnHost())
 	d := fx.startDriver("LOCKD_INSECURE=")
 	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
 		for i := range advertisedNodes(m) {

@@ -45,8 +45,11 @@ func (fx *fixture) startProxy(ip string) *proxy {
 	fx.Cleanup(p.wg.Wait)
 	var listeners []net.Listener
 	for range p.nodes {
-		l, err := new(net.ListenConfig).Listen(fx.Context(), "tcp", net.JoinHostPort(ip, "0"))
-		fx.must(err)
+		var l net.Listener
+		fx.onHost(func() (err error) {
+			l, err = new(net.ListenConfig).Listen(fx.Context(), "tcp", net.JoinHostPort(ip, "0"))
+			return err
+		})
 		fx.Cleanup(func() { _ = l.Close() })
 		listeners, p.endpoints = append(listeners, l), append(p.endpoints, l.Addr().String())
 	}
