@@ -3,6 +3,9 @@ package client
 import (
 	"slices"
 	"time"
+
+	"github.com/lockd/lockd/internal/protocol/holdorder"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // setCoverage sets the fields that state for which periods the records are complete. These exclude
@@ -10,7 +13,7 @@ import (
 func (h *History) setCoverage(q *historyQuery, parts []historyPart, uncounted []Period, cutoff, now time.Time) {
 	var recorded []Period
 	for _, p := range parts {
-		recorded = unionPeriods(recorded, p.coverage)
+		recorded = unionPeriods(recorded, p.complete)
 	}
 	if len(recorded) > 0 {
 		h.Start = recorded[0].From
@@ -32,6 +35,16 @@ func (h *History) setCoverage(q *historyQuery, parts []historyPart, uncounted []
 	if n := len(h.Summaries); n > 0 && h.Summaries[n-1].To.After(h.Since) {
 		h.Since = h.Summaries[n-1].To
 	}
+}
+
+// certainPart returns the part of a node's period that is known to be complete. The leader has
+// confirmed a period that reaches the present. Any other period may end at the arrival of a late
+// entry, when later entries had already been committed.
+func certainPart(p wire.Period) wire.Period {
+	if p.ToAgo > 0 {
+		p.ToAgo += min(holdorder.MaxEntryDelay, p.FromAgo-p.ToAgo)
+	}
+	return p
 }
 
 // gapsAfter returns the gaps between periods that end after t. The time after the last period is no

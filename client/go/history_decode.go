@@ -12,6 +12,7 @@ import (
 type historyPart struct {
 	index     uint64 // the node's applied index
 	coverage  []Period
+	complete  []Period  // coverage, without the ends that the node may have overstated
 	interior  []Period  // see findInterior
 	cutoff    time.Time // zero unless the response is truncated
 	holds     map[pastHoldKey]HoldRecord
@@ -44,7 +45,7 @@ func decodeParts(q *historyQuery, responses []historyResponse, now time.Time) []
 	for i, r := range responses {
 		parts[i] = r.decode(q, now)
 		if anyFiltered && !r.reply.Filtered {
-			parts[i].coverage = nil
+			parts[i].coverage, parts[i].complete = nil, nil
 		}
 		isAhead := func(other historyResponse) bool { return other.reply.Index > r.reply.Index }
 		parts[i].interior = parts[i].findInterior(q, slices.ContainsFunc(responses, isAhead))
@@ -65,9 +66,11 @@ func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 	}
 	for _, period := range r.reply.Coverage {
 		p.coverage = append(p.coverage, r.periodOf(period))
+		p.complete = append(p.complete, r.periodOf(certainPart(period)))
 	}
 	if !r.reply.Filtered && r.reply.Window > 0 {
 		p.coverage = []Period{{r.timeOf(r.reply.Window), now}}
+		p.complete = p.coverage
 	}
 	if r.reply.Truncated {
 		p.cutoff = r.timeOf(r.reply.CutoffAgo)

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/lockd/lockd/internal/protocol/holdorder"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -27,17 +28,18 @@ func mergeReplies(q HistoryQuery, replies ...wire.HistoryReply) History {
 	return mergeHistory(&historyQuery{q, q.Name == ""}, responses, mergeNow)
 }
 
-// randomReply returns the reply of a node that has one gap and its own limit. The holds are sorted
+// randomReply returns the reply of a node that has one gap and its own limit. The node received
+// its last entries before the gap late, so it reports that period as too long. The holds are sorted
 // by their end, newest first.
 func randomReply(rng *rand.Rand, holds []wire.HoldRecord) wire.HistoryReply {
 	gapEnd := rng.IntN(900)
 	r := wire.HistoryReply{
-		Filtered: true, Coverage: []wire.Period{agoPeriod(1000, gapEnd+rng.IntN(100)), agoPeriod(gapEnd, 0)},
+		Filtered: true, Coverage: []wire.Period{agoPeriod(1000, gapEnd+1+rng.IntN(99)), agoPeriod(gapEnd, 0)},
 	}
 	limit := 1 + rng.IntN(2*len(holds))
 	for _, h := range holds {
 		switch {
-		case h.EndedAgo < r.Coverage[0].ToAgo && h.EndedAgo > r.Coverage[1].FromAgo:
+		case h.EndedAgo < r.Coverage[0].ToAgo+holdorder.MaxEntryDelay && h.EndedAgo > r.Coverage[1].FromAgo:
 		case len(r.Holds) == limit:
 			r.Truncated, r.CutoffAgo = true, h.EndedAgo
 			return r
@@ -175,7 +177,7 @@ func TestMergeReportsLaterGaps(t *testing.T) {
 	}}
 	b := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{agoPeriod(200, 5)}}
 	at := mergeNow.Add(-500 * time.Second)
-	want := []Period{{mergeNow.Add(-300 * time.Second), mergeNow.Add(-200 * time.Second)}}
+	want := []Period{{mergeNow.Add(-305 * time.Second), mergeNow.Add(-200 * time.Second)}}
 	if diff := cmp.Diff(want, mergeReplies(HistoryQuery{Since: at, Until: at}, a, b).LaterGaps); diff != "" {
 		t.Errorf("later gaps differ (-want +got):\n%s", diff)
 	}

@@ -41,8 +41,9 @@
 //
 // An entry that arrives late can extend a period by up to five seconds too much. If a snapshot
 // follows, the store shortens the open frame as far as the snapshot's time allows. A sealed frame
-// keeps its excess. The next period starts after a gap, so a copy fetches the individual records of
-// the excess, but not its summaries. It may also fetch a hold that a late summary already counts.
+// keeps its excess, so clients discount the last five seconds of an unconfirmed period. The next
+// period starts after a gap, so a copy fetches the individual records of the excess, but not its
+// summaries. It may also fetch a hold that a late summary already counts.
 //
 // # Index
 //

@@ -73,7 +73,7 @@ func (s *Service) runSearch(ctx context.Context, q *search) (reply *wire.History
 		reply.Node = s.opts.Node
 		return reply, nil
 	}
-	s.refresh(ctx)
+	isConfirmed := s.refresh(ctx)
 	reply = &wire.HistoryReply{
 		ID: q.req.ID, Index: uint64(s.opts.State.AppliedIndex()), Filtered: true, Node: s.opts.Node,
 	}
@@ -87,6 +87,7 @@ func (s *Service) runSearch(ctx context.Context, q *search) (reply *wire.History
 		return nil, err
 	}
 	q.addRecords(reply, &records)
+	reply.Coverage = q.coverage(records.Coverage, isConfirmed)
 	fitReply(reply, q.req, q.maxBytes)
 	return reply, nil
 }
@@ -165,9 +166,20 @@ func (q *search) addRecords(reply *wire.HistoryReply, records *historystore.Resu
 		})
 	}
 	reply.Summaries, reply.WaitSummaries = q.summaries(records.HoldSummaries), q.summaries(records.WaitSummaries)
-	for _, p := range records.Coverage {
-		reply.Coverage = append(reply.Coverage, q.period(p.From, p.To))
+}
+
+// coverage converts the store's coverage. Only the last period can reach the present, and only if
+// the leader has confirmed it. A late entry can extend any other period too far, so clients
+// discount the end of a period that lies in the past.
+func (q *search) coverage(periods []historystore.Period, isConfirmed bool) (coverage []wire.Period) {
+	for i, p := range periods {
+		period := q.period(p.From, p.To)
+		if !isConfirmed || i < len(periods)-1 {
+			period.FromAgo, period.ToAgo = max(period.FromAgo, 1), max(period.ToAgo, 1)
+		}
+		coverage = append(coverage, period)
 	}
+	return coverage
 }
 
 // breaks converts the requests that are not nil.

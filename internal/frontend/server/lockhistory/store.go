@@ -17,12 +17,11 @@ const confirmTimeout = 500 * time.Millisecond
 // ErrOff is the error for a query that needs a durable history, if the node keeps none.
 var ErrOff = errors.New("durable history is turned off on this node")
 
-// refresh extends the coverage of the durable history to the present. Without a leader, the
-// coverage ends at the last contact with one. It must not be called within State.View.
-func (s *Service) refresh(ctx context.Context) {
-	if s.hasLeader.Load() {
-		_ = s.confirm(ctx, confirmTimeout) // a failure appears as a gap in the coverage
-	}
+// refresh extends the coverage of the durable history to the present, and reports whether it
+// succeeded. Without a leader, the coverage ends at the last contact with one. It must not be
+// called within State.View.
+func (s *Service) refresh(ctx context.Context) bool {
+	return s.hasLeader.Load() && s.confirm(ctx, confirmTimeout) == nil
 }
 
 // Run keeps the coverage of the durable history current until ctx is done.
