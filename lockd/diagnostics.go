@@ -92,6 +92,7 @@ func (n *node) nodeInfo() *peers.NodeInfo {
 		Rules:               n.rulesChecksum(),
 		Admitted:            n.participant.WasAdmitted(),
 		Report:              *n.nodeReport(),
+		HistoryProgress:     n.historyProgress(),
 	}
 	n.state.View(func(t *locktable.Table) { info.ClusterVersion = t.Version() })
 	return info

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -25,13 +26,22 @@ const (
 	gapCheckInterval = time.Second
 	// copyRequestTimeout allows for the time limit of the other node's disk.
 	copyRequestTimeout = historystore.QueryTimeout + peers.RequestTimeout
+	// copyStallTimeout is the time without data after which a copy no longer delays the removal of
+	// a voter.
+	copyStallTimeout = time.Minute
 )
 
 // historyCopy is the progress of copyHistory. It is safe for concurrent use.
 type historyCopy struct {
 	completed atomic.Pointer[uint64] // the store's Misses before the last complete copy, or nil
 	failure   lastError              // why the last attempt failed
+	// round is the progress of the current or last copy. It is nil at first.
+	round atomic.Pointer[copyRound]
+	// activeAt is the time at which the current copy started or last received data, or nil.
+	activeAt atomic.Pointer[time.Time]
 }
+
+func (c *historyCopy) markActive() { c.activeAt.Store(new(time.Now())) }
 
 // isHistoryCopied reports whether the node has copied from every voter since it last missed
 // records.
@@ -49,7 +59,22 @@ func (n *node) historyCopyStatus() string {
 	if err := n.historyCopy.failure.get(); err != nil {
 		return strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
-	return "in progress"
+	return peers.HistoryCopyInProgress
+}
+
+// historyProgress returns the progress of an unfinished copy, or nil if there is none.
+func (n *node) historyProgress() *peers.HistoryProgress {
+	if !n.hasJoined() || n.historyCopyStatus() == "" {
+		return nil
+	}
+	var progress peers.HistoryProgress
+	if round := n.historyCopy.round.Load(); round != nil && round.misses == n.history.Misses() {
+		progress.Copied = round.copied
+	}
+	if activeAt := n.historyCopy.activeAt.Load(); activeAt != nil {
+		progress.Stalled = time.Since(*activeAt) >= copyStallTimeout
+	}
+	return &progress
 }
 
 // copyHistory fills the gaps in this node's history until ctx is done. It copies after every start,
@@ -67,21 +92,23 @@ func (n *node) copyHistory(ctx context.Context) {
 	}
 }
 
-// copyRound records which voters a node has copied from since it last missed records.
+// copyRound records which voters a node has copied from since it last missed records. It is
+// immutable.
 type copyRound struct {
 	misses uint64
-	copied map[raft.PeerID]bool
+	copied []raft.PeerID
 }
 
 // copyUntilComplete copies from each other voter. It retries until all of them have responded or
 // ctx is done.
 func (n *node) copyUntilComplete(ctx context.Context) {
-	var round copyRound
+	n.historyCopy.markActive()
+	defer n.historyCopy.activeAt.Store(nil)
 	for backoff, hasWarned := minCopyBackoff, false; ; backoff = min(2*backoff, maxCopyBackoff) {
-		err := n.copyFromVoters(ctx, &round)
+		err := n.copyFromVoters(ctx)
 		n.historyCopy.failure.set(err)
 		if err == nil {
-			n.historyCopy.completed.Store(&round.misses)
+			n.historyCopy.completed.Store(&n.historyCopy.round.Load().misses)
 			return
 		}
 		if backoff == maxCopyBackoff && !hasWarned && ctx.Err() == nil {
@@ -94,8 +121,9 @@ func (n *node) copyUntilComplete(ctx context.Context) {
 	}
 }
 
-// copyFromVoters copies the history of the voters that are not in round, and adds them to it.
-func (n *node) copyFromVoters(ctx context.Context, round *copyRound) error {
+// copyFromVoters copies the history of the voters that are not in the current round, and adds them
+// to it.
+func (n *node) copyFromVoters(ctx context.Context) error {
 	// Catch up first, because that can cause gaps, and because a new node has no configuration yet.
 	index, err := n.raft.Read(ctx)
 	if err == nil {
@@ -104,8 +132,10 @@ func (n *node) copyFromVoters(ctx context.Context, round *copyRound) error {
 	if err != nil {
 		return fmt.Errorf("wait for the leader: %w", err)
 	}
-	if misses := n.history.Misses(); round.copied == nil || misses != round.misses {
-		*round = copyRound{misses, map[raft.PeerID]bool{n.peerID: true}}
+	round := n.historyCopy.round.Load()
+	if misses := n.history.Misses(); round == nil || misses != round.misses {
+		round = &copyRound{misses, []raft.PeerID{n.peerID}}
+		n.historyCopy.round.Store(round)
 	}
 	status, _, err := n.raft.Status(ctx)
 	if err != nil {
@@ -114,16 +144,17 @@ func (n *node) copyFromVoters(ctx context.Context, round *copyRound) error {
 	var errs []error
 	// The voters are in the order of their promotion, so original records come before copies.
 	for _, voter := range status.Config.Voters {
-		if round.copied[voter.ID] {
+		if slices.Contains(round.copied, voter.ID) {
 			continue
 		}
 		start, name := time.Now(), n.directory.Name(voter.ID)
-		written, err := n.clients.History().CopyFrom(ctx, peerHistory{n.transport, voter.Address})
+		written, err := n.clients.History().CopyFrom(ctx, peerHistory{n.transport, voter.Address, &n.historyCopy})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("copy from %s: %w", name, err))
 			continue
 		}
-		round.copied[voter.ID] = true
+		round = &copyRound{round.misses, append(slices.Clone(round.copied), voter.ID)}
+		n.historyCopy.round.Store(round)
 		if written > 0 {
 			n.log.Info("copied missing history", slog.String("from", name), slog.Int64("bytes", written),
 				slog.Duration("took", time.Since(start)))
@@ -136,6 +167,7 @@ func (n *node) copyFromVoters(ctx context.Context, round *copyRound) error {
 type peerHistory struct {
 	transport *tcp.Transport
 	address   string
+	progress  *historyCopy
 }
 
 func (p peerHistory) Catalog(ctx context.Context, after string) (c historystore.Catalog, err error) {
@@ -148,7 +180,11 @@ func (p peerHistory) Catalog(ctx context.Context, after string) (c historystore.
 }
 
 func (p peerHistory) ReadFile(ctx context.Context, name string, offset int64) ([]byte, error) {
-	return p.call(ctx, &peers.HistoryCopyRequest{File: name, Offset: offset})
+	data, err := p.call(ctx, &peers.HistoryCopyRequest{File: name, Offset: offset})
+	if err == nil {
+		p.progress.markActive()
+	}
+	return data, err
 }
 
 func (p peerHistory) call(ctx context.Context, req *peers.HistoryCopyRequest) ([]byte, error) {

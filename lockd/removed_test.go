@@ -363,7 +363,8 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 			go func() { _ = appendEntry(shortCtx, first) }()
 		}
 		time.Sleep(50 * time.Millisecond)
-		_, _ = c.Server(0).Execute(shortCtx, lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n4"})
+		// Force skips the poll of the members, which would outlast shortCtx.
+		_, _ = c.Server(0).Execute(shortCtx, lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n4", Force: true})
 
 		// The next leader appends the same number of entries, and then the removal of n5.
 		time.Sleep(3 * time.Second)

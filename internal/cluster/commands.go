@@ -58,13 +58,12 @@ const (
 )
 
 // executeAsLeader runs a command on the leader. It first waits for any configuration change in
-// progress, and returns when its own change has completed.
+// progress, and returns when its own change has completed. A removal also waits briefly for copies
+// of the lock history.
 func (n *Node) executeAsLeader(ctx context.Context, cmd nodetypes.ClusterCommand) (result string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	ticker := time.NewTicker(commandRetryInterval)
-	defer ticker.Stop()
-	for {
+	for start := time.Now(); ; {
 		s, _, err := n.Raft.Status(ctx)
 		if err == nil && !s.Config.Joint() {
 			if result != "" {
@@ -72,7 +71,10 @@ func (n *Node) executeAsLeader(ctx context.Context, cmd nodetypes.ClusterCommand
 			}
 			result, err = n.attemptCommand(ctx, s, cmd)
 		}
-		if err != nil && !errors.Is(err, raft.ErrConfigPending) && !errors.Is(err, raft.ErrConfigChanged) &&
+		interval := commandRetryInterval
+		if errors.Is(err, errHistoryPending) && time.Since(start) < maxHistoryWait {
+			interval = historyPollInterval
+		} else if err != nil && !errors.Is(err, raft.ErrConfigPending) && !errors.Is(err, raft.ErrConfigChanged) &&
 			!errors.Is(err, errVoterPending) {
 			return "", err
 		}
@@ -80,7 +82,7 @@ func (n *Node) executeAsLeader(ctx context.Context, cmd nodetypes.ClusterCommand
 			return result, nil // the command removed, demoted or replaced this leader
 		}
 		select {
-		case <-ticker.C:
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return "", errors.Join(context.Cause(ctx), err)
 		}
@@ -124,6 +126,9 @@ func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd nodetypes.
 		next, _ = nextConfig(next, displacedVoter, nodetypes.CommandDemote) // fails only for an unknown kind
 	}
 	if err := n.checkQuorum(s, next, cmd.Force); err != nil {
+		return "", err
+	}
+	if err := n.checkHistoryCopies(ctx, s, p, cmd); err != nil {
 		return "", err
 	}
 	if _, err := n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {

@@ -5,8 +5,9 @@ type ClusterCommand struct {
 	Kind CommandKind `json:"kind"`
 	// Node is the name or ID of the target node. The ID is required if the name is ambiguous.
 	Node string `json:"node,omitempty"`
-	// Force allows a change that leaves fewer healthy voters than a quorum. It has no effect if the
-	// quorum is already lost.
+	// Force allows a change that leaves fewer healthy voters than a quorum, and the removal of a
+	// voter whose lock history another member is still copying. It has no effect if the quorum is
+	// already lost.
 	Force bool `json:"force,omitempty"`
 }
 

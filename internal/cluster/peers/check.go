@@ -37,6 +37,8 @@ type NodeInfo struct {
 	Admitted bool `json:"admitted,omitempty"`
 	// Report contains the node's settings and conditions.
 	Report NodeReport `json:"report"`
+	// HistoryProgress is nil unless the node is copying the lock history.
+	HistoryProgress *HistoryProgress `json:"history_progress,omitempty"`
 }
 
 // NoRules is the checksum of a node without access rules.
