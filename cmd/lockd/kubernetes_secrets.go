@@ -34,6 +34,7 @@ Examples:
 lockd kubernetes-secrets lockd --namespace shop | kubectl create -f -`,
 		Flags: append(config.Flags("cluster-name", "data-dir", "tls-cert", "gossip-key-file", "access-file"),
 			configFlag(),
+			&cli.BoolFlag{Name: "gossip-only", Usage: "In a pod, create only the Secret NAME-generated-gossip"},
 			&cli.StringFlag{Name: "namespace", Usage: "Print the Secrets for an installation in `NAMESPACE`"}),
 		Action: p.action(runKubernetesSecrets),
 	}
@@ -59,15 +60,20 @@ func runKubernetesSecrets(ctx context.Context, c *cmdContext) error {
 		}
 		return c.PrintJSON(manifest)
 	}
-	if settings.TLSCert == "" || settings.GossipKeyFile == "" || settings.AccessFile == "" {
+	ensure, files := installation.EnsureSecrets, []string{settings.GossipKeyFile, settings.TLSCert, settings.AccessFile}
+	if c.Flags.Bool("gossip-only") {
+		ensure, files = installation.EnsureGossipSecret, []string{settings.GossipKeyFile}
+	}
+	if slices.Contains(files, "") {
 		return c.UsageErrorf("outside a pod of the Helm chart, this command requires --namespace")
 	}
-	return c.waitForSecrets(ctx, installation, settings)
+	return c.waitForSecrets(ctx, files, func(ctx context.Context) error {
+		return ensure(ctx, kuberecord.InCluster(), settings.DataDir)
+	})
 }
 
-// waitForSecrets creates the Secrets, and blocks until the kubelet has written the node's files.
-func (c *cmdContext) waitForSecrets(ctx context.Context, i kuberecord.Installation, settings *config.Config) error {
-	files := []string{settings.TLSCert, settings.GossipKeyFile, settings.AccessFile}
+// waitForSecrets calls ensure until it succeeds, and blocks until the kubelet has written files.
+func (c *cmdContext) waitForSecrets(ctx context.Context, files []string, ensure func(context.Context) error) error {
 	isMissing := func(file string) bool {
 		_, err := os.Stat(file)
 		return err != nil
@@ -79,7 +85,7 @@ func (c *cmdContext) waitForSecrets(ctx context.Context, i kuberecord.Installati
 		status := "the Secrets exist; waiting for the kubelet to mount them"
 		if !haveSecrets {
 			attemptCtx, cancel := context.WithTimeout(ctx, secretsTimeout)
-			err := i.EnsureSecrets(attemptCtx, kuberecord.InCluster(), settings.DataDir)
+			err := ensure(attemptCtx)
 			cancel()
 			haveSecrets = err == nil
 			if err != nil {

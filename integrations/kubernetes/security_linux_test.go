@@ -151,19 +151,23 @@ func syncFromOpenRelease(t *testing.T, c *cluster) {
 	check.OK(t, stop())
 }
 
-// upgradeFromSecureRelease verifies that a release with its own Secrets needs no step.
-func upgradeFromSecureRelease(t *testing.T, c *cluster) {
-	old, _ := c.addLatestRelease()
-	c.flags = []string{"--credential-file=/etc/lockd/access/admin.credential"}
-	c.createSecrets()
-	c.run("kubectl create secret generic lockd-client --from-file=ca.crt=tls.crt --from-literal=credential=" +
-		adminCredential)
-	c.run("helm install lockd " + old + " --set " + ownSecrets)
-	c.waitRollout()
-	c.monitorQuorum()
-	stop := c.startLoad()
-	c.wantFailure("helm upgrade lockd packaging/helm/lockd --set image.tag=next", "add --reuse-values")
-	c.upgrade("")
-	c.waitRollout()
-	check.OK(t, stop())
+// upgradeFromSecureRelease returns a scenario in which a release with its own Secrets needs no
+// step, and has a gossip key afterward.
+func upgradeFromSecureRelease(values string) func(*testing.T, *cluster) {
+	return func(t *testing.T, c *cluster) {
+		old, _ := c.addLatestRelease()
+		c.flags = []string{"--credential-file=/etc/lockd/access/admin.credential"}
+		c.createSecrets()
+		c.run("kubectl create secret generic lockd-client --from-file=ca.crt=tls.crt --from-literal=credential=" +
+			adminCredential)
+		c.run("helm install lockd " + old + " --set " + values)
+		c.waitRollout()
+		c.monitorQuorum()
+		stop := c.startLoad()
+		c.wantFailure("helm upgrade lockd packaging/helm/lockd --set image.tag=next", "add --reuse-values")
+		c.upgrade("")
+		c.waitRollout()
+		check.OK(t, stop())
+		checkEqual(t, "number of keyrings", len(c.findOnVolumes("data/gossip.keyring")), 3)
+	}
 }

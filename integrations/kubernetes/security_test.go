@@ -53,9 +53,9 @@ func TestValuesSelectTheSecurity(t *testing.T) {
 func TestChartRejectsPartialSecurity(t *testing.T) {
 	const mutualTLS = "secrets.tls=a,secrets.gossip=b,settings.tls_client_ca=c"
 	for values, want := range map[string]string{
-		"secrets.tls=a":                                           "set secrets.gossip and secrets.access, or",
-		"secrets.gossip=a":                                        "set secrets.tls and secrets.access, or",
-		"secrets.tls=a,secrets.access=b":                          "set secrets.gossip, or",
+		"secrets.tls=a":    "set secrets.access, or",
+		"secrets.gossip=a": "set secrets.tls and secrets.access, or",
+		"secrets.tls=a,secrets.access=b,createCluster=false":      "set secrets.gossip, or",
 		"settings.tls_cert=a":                                     "set secrets.tls and",
 		mutualTLS + ",settings.tls_mode=optional-client-cert":     "set secrets.access, or",
 		ownSecrets + ",settings.tls_mode=prefer":                  "accepts plaintext",

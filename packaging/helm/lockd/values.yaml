@@ -55,10 +55,10 @@ envFrom: []
 insecure: false
 
 # Names of existing Secrets. If none is set, the pods generate NAME-generated, and NAME-client for
-# applications. Otherwise set all three; settings.tls_client_ca can take the place of access.
+# applications. Otherwise set tls, and access or settings.tls_client_ca.
 secrets:
   tls: "" # must contain tls.crt, tls.key and ca.crt
-  gossip: "" # must contain gossip.key
+  gossip: "" # must contain gossip.key; if empty, the pods generate NAME-generated-gossip
   access: "" # must contain access.yaml; requires secrets.tls
 
 # Allowed ingress sources, in the format of a NetworkPolicy "from" field. An empty list denies all.

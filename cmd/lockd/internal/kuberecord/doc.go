@@ -10,7 +10,8 @@
 // The Secrets are not part of the manifests either:
 //
 //   - NAME-generated has all keys and credentials, so that one write creates a consistent set.
-//   - NAME-client is derived from it, and contains the CA's certificate and the clients' credential.
+//   - NAME-client is derived from it, and has the CA's certificate and the clients' credential.
+//   - NAME-generated-gossip replaces both if the installation lacks only a gossip key.
 //
 // The pods write these objects with server-side apply. RBAC can restrict that request to one name,
 // unlike a POST, and a conflict between field managers makes the write atomic.

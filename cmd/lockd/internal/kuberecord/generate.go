@@ -15,10 +15,11 @@ import (
 // key of their CA is never stored.
 const validityYears = 100
 
-// Keys of the generated Secret from which the clients' Secret is derived.
+// Keys that appear in, or are copied to, another Secret than the generated one.
 const (
 	caKey               = "ca.crt"
 	clientCredentialKey = "client.credential"
+	gossipKeyKey        = "gossip.key"
 )
 
 // An Installation identifies a release of the chart.
@@ -73,7 +74,7 @@ func (i Installation) generate(namespace string, gossipKey membership.Key) (map[
 	}
 	files := map[string][]byte{
 		caKey: ca.CertPEM, "tls.crt": node.CertPEM, "tls.key": node.KeyPEM,
-		"gateway.crt": gateway.CertPEM, "gateway.key": gateway.KeyPEM, "gossip.key": []byte(gossipKey.String()),
+		"gateway.crt": gateway.CertPEM, "gateway.key": gateway.KeyPEM, gossipKeyKey: []byte(gossipKey.String()),
 	}
 	rules := []byte("# Access rules. Anything that no rule allows is denied. See: lockd help access\nidentities:\n")
 	for _, identity := range []struct{ name, permissions string }{

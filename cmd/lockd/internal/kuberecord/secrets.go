@@ -65,19 +65,13 @@ func (i Installation) createGenerated(ctx context.Context, c *client, dataDir st
 		return secret{}, fmt.Errorf("other pods run without the Secret %s, so this pod could not join them: %s",
 			i.generatedName(), remedy)
 	}
-	// A node does not start with a gossip key that its keyring lacks.
-	gossipKey := membership.NewKey()
-	keyring, err := membership.OpenKeyring(filepath.Join(dataDir, nodestore.KeyringFile), nil)
-	switch {
-	case err == nil:
-		gossipKey = keyring.PrimaryKey()
-	case !errors.Is(err, fs.ErrNotExist):
+	gossipKey, isNew, err := chooseGossipKey(dataDir)
+	if err != nil {
 		return secret{}, err
-	default:
-		if _, err := os.Stat(filepath.Join(dataDir, nodestore.IdentityFile)); err == nil {
-			return secret{}, fmt.Errorf("this pod has run without encryption, "+
-				"and new Secrets would lock out its clients: %s", remedy)
-		}
+	}
+	if _, err := os.Stat(filepath.Join(dataDir, nodestore.IdentityFile)); err == nil && isNew {
+		return secret{}, fmt.Errorf("this pod has run without encryption, "+
+			"and new Secrets would lock out its clients: %s", remedy)
 	}
 	files, err := i.generate(c.namespace, gossipKey)
 	if err != nil {
@@ -89,6 +83,35 @@ func (i Installation) createGenerated(ctx context.Context, c *client, dataDir st
 		err = c.read(ctx, secrets, i.generatedName(), &generated)
 	}
 	return generated, err
+}
+
+// EnsureGossipSecret is like [Installation.EnsureSecrets], for an installation that lacks only a
+// gossip key. A running cluster can adopt that key, because Raft and clients do not depend on it.
+func (i Installation) EnsureGossipSecret(ctx context.Context, api API, dataDir string) error {
+	name := i.generatedName() + "-gossip"
+	return api.withClient(func(c *client) error {
+		if _, err := c.get(ctx, secrets, name); !errors.Is(err, errNotFound) {
+			return err
+		}
+		key, _, err := chooseGossipKey(dataDir)
+		if err != nil {
+			return err
+		}
+		return c.createSecret(ctx, newSecret(name, map[string][]byte{gossipKeyKey: []byte(key.String())}))
+	})
+}
+
+// chooseGossipKey returns the key in a data directory, or else a new one. A node does not start
+// with a key that its keyring lacks.
+func chooseGossipKey(dataDir string) (key membership.Key, isNew bool, err error) {
+	keyring, err := membership.OpenKeyring(filepath.Join(dataDir, nodestore.KeyringFile), nil)
+	if errors.Is(err, fs.ErrNotExist) {
+		return membership.NewKey(), true, nil
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	return keyring.PrimaryKey(), false, nil
 }
 
 // createSecret fails with errConflict if the Secret exists with other values, because each request

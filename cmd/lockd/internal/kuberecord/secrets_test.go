@@ -146,6 +146,19 @@ func TestSecretsOfAnExistingClusterAreNotGenerated(t *testing.T) {
 	}
 }
 
+func TestGossipSecretIsCreatedOnce(t *testing.T) {
+	tier.System(t)
+	f, api := startAPI(t)
+	var keys []string
+	for range 2 {
+		mustSucceed(t, kuberecord.Installation{Name: "lockd"}.EnsureGossipSecret(t.Context(), api, t.TempDir()))
+		keys = append(keys, string(f.files(generatedSecret + "-gossip")["gossip.key"]))
+	}
+	if _, err := membership.ParseKey(keys[0]); err != nil || keys[0] != keys[1] || f.files(clientSecret) != nil {
+		t.Errorf("want one valid key and no other Secret; the key has the error %v", err)
+	}
+}
+
 func TestNewSecretsKeepTheGossipKey(t *testing.T) {
 	tier.System(t)
 	f, api := startAPI(t)

@@ -136,7 +136,7 @@ spec:
   volumes:
     {{- range $use, $secret := $secrets }}
     {{- if $secret }}
-    - {name: {{ $use }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288{{ if $createsSecrets }}, optional: true{{ end }}}} # 0440
+    - {name: {{ $use }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288{{ if has $secret (splitList " " $createsSecrets) }}, optional: true{{ end }}}} # 0440
     {{- end }}
     {{- end }}
     {{- if $restore }}

@@ -33,15 +33,30 @@ and have no separators, as in "tlsclientca". Its values are strings.
 {{- if not (or $hasOwn (include "lockd.insecure" .Values)) }}true{{ end -}}
 {{- end -}}
 
+{{/* lockd.generatedGossip prints the name of a Secret if the pods generate only their gossip key. */}}
+{{- define "lockd.generatedGossip" -}}
+{{- $settings := include "lockd.settings" .Values | fromJson -}}
+{{- $mayHaveKey := or .Values.secrets.gossip $settings.gossipkeyfile $settings.config .Values.envFrom -}}
+{{- if and .Values.secrets.tls (not $mayHaveKey) (not (include "lockd.insecure" .Values)) (include "lockd.keepsRecord" .) -}}
+{{- include "lockd.generatedSecret" . }}-gossip
+{{- end -}}
+{{- end -}}
+
 {{/* lockd.secrets prints a JSON map like the value "secrets", with the names that are in effect. */}}
 {{- define "lockd.secrets" -}}
 {{- $name := include "lockd.generatedSecret" . -}}
-{{- ternary .Values.secrets (dict "tls" $name "gossip" $name "access" $name) (empty (include "lockd.generatesSecrets" .)) | toJson -}}
+{{- $own := deepCopy .Values.secrets -}}
+{{- with include "lockd.generatedGossip" . }}{{ $_ := set $own "gossip" . }}{{ end -}}
+{{- ternary $own (dict "tls" $name "gossip" $name "access" $name) (empty (include "lockd.generatesSecrets" .)) | toJson -}}
 {{- end -}}
 
-{{/* lockd.createsSecrets is not empty if the pods create the Secrets, which requires their Role. */}}
+{{/* lockd.createsSecrets prints the names of the Secrets that the pods create with their Role. */}}
 {{- define "lockd.createsSecrets" -}}
-{{- if include "lockd.generatesSecrets" . }}{{ include "lockd.keepsRecord" . }}{{ end -}}
+{{- if and (include "lockd.generatesSecrets" .) (include "lockd.keepsRecord" .) -}}
+{{- include "lockd.generatedSecret" . }} {{ include "lockd.name" . }}-client
+{{- else -}}
+{{- include "lockd.generatedGossip" . -}}
+{{- end -}}
 {{- end -}}
 
 {{/* lockd.hasGeneratedRules is not empty if the generated credentials are valid. */}}
@@ -55,6 +70,9 @@ name: secrets
 args:
   - kubernetes-secrets
   - {{ include "lockd.name" . | quote }}
+  {{- if include "lockd.generatedGossip" . }}
+  - --gossip-only
+  {{- end }}
   {{- range include "lockd.flags" .Values.settings | fromYamlArray }}
   {{- if regexMatch "^--(cluster-name|config|data-dir)=" . }}
   - {{ quote . }}

@@ -25,9 +25,8 @@ rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-bootstrap], verbs: [get]}
   - {apiGroups: [""], resources: [services], resourceNames: [{{ $name }}], verbs: [get]}
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
-  {{- if include "lockd.createsSecrets" . }}
-  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "lockd.generatedSecret" . }}], verbs: [get, create, patch]}
-  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-client], verbs: [get, create, patch]}
+  {{- range include "lockd.createsSecrets" . | splitList " " | compact }}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ . }}], verbs: [get, create, patch]}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
