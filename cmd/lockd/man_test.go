@@ -21,7 +21,7 @@ func TestManPagesMatchHelp(t *testing.T) {
 	for _, path := range append(commandPaths(app.Commands), nil) {
 		name := strings.Join(append([]string{"lockd"}, path...), "-")
 		page, err := os.ReadFile(filepath.Join(dir, name+".1"))
-		if hidden := name == "lockd-complete"; hidden != (err != nil) {
+		if hidden := name == "lockd-complete" || name == "lockd-kubernetes-secrets"; hidden != (err != nil) {
 			t.Fatalf("%v: hidden = %t, but reading the page returned error %v", path, hidden, err)
 		} else if hidden {
 			continue
