@@ -51,6 +51,10 @@ const removeHelp = `A removed node can rejoin only as a new node, with an empty 
 You do not need this command to replace a node. Start the replacement with the
 same name, --join and an empty data directory. The leader removes the old node.
 
+If another member is still copying the lock history from NODE, the command waits
+briefly for that copy. If the copy takes longer, the command fails, and you can
+retry it later.
+
 If two members have the same name, pass the member's ID as NODE. To find the ID,
 run "lockd cluster members -o json".
 
@@ -72,7 +76,7 @@ func (p *program) clusterCommand() *cli.Command {
 		if hasForce {
 			flags = append(
 				flags,
-				&cli.BoolFlag{Name: "force", Usage: "Proceed even if too few healthy voters would remain for a quorum"},
+				&cli.BoolFlag{Name: "force", Usage: "Proceed even if the quorum or lock history could be lost"},
 			)
 		}
 		usageText := "lockd cluster " + name + " NODE [flags]"
