@@ -9,8 +9,7 @@ import (
 // listener is bound to all interfaces, it picks one of the host's addresses, preferring one that is
 // not loopback. That guess is sufficient only for a single node, so Config.Validate requires
 // explicit advertised addresses in a larger cluster.
-func dialableAddress(listenAddr net.Addr) string {
-	address := listenAddr.String()
+func dialableAddress(address string) string {
 	if !isWildcard(address) {
 		return address
 	}

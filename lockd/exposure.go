@@ -1,6 +1,7 @@
 package lockd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,8 +14,8 @@ import (
 )
 
 // insecureAdvice follows the errors about unprotected ports.
-const insecureAdvice = `for a new cluster, "lockd setup" creates all of this; ` +
-	"to accept the risk on a trusted network, pass --insecure or set LOCKD_INSECURE=true"
+const insecureAdvice = `for a new cluster, "lockd setup" creates all of this; for a running one, see docs/enable-tls.md
+to accept the risk on a trusted network, pass --insecure or set LOCKD_INSECURE=true`
 
 // isBeyondLoopback reports whether other hosts can reach a listen address. A malformed address has
 // its own error.
@@ -115,18 +116,16 @@ func (c *Config) modeFlaw() string {
 
 // certificateAdvice returns the commands and flags that give the node a certificate.
 func (c *Config) certificateAdvice() string {
-	host := "HOST"
-	for _, address := range []string{c.ListenRaft, c.ListenClient, c.AdvertiseClient} {
-		if isBeyondLoopback(address) && !isWildcard(address) {
-			host = netaddr.Host(address)
-		}
-	}
-	var cluster string
+	address := dialableAddress(cmp.Or(c.AdvertiseClient, c.ListenClient))
+	createCA, flags := "lockd tls ca", fmt.Sprintf("--tls-cert %s.pem --tls-key %[1]s.key --tls-ca ca.pem", c.Name)
 	if c.ClusterName != DefaultClusterName {
-		cluster = " --cluster-name " + c.ClusterName
+		createCA += " --cluster-name " + c.ClusterName
 	}
-	return fmt.Sprintf(`run "lockd tls ca%s && lockd tls node %s=%s", `+
-		"and add --tls-cert %[2]s.pem --tls-key %[2]s.key --tls-ca ca.pem --tls-client-ca ca.pem", cluster, c.Name, host)
+	if c.AccessFile == "" { // with rules, clients may have only a credential
+		flags += " --tls-client-ca ca.pem"
+	}
+	return fmt.Sprintf(`run "%s" once for the whole cluster, then "lockd tls node %s=%s" in that directory, and add %s`,
+		createCA, c.Name, netaddr.Host(address), flags)
 }
 
 // requiresClientCertificates reports whether the client port rejects clients without a certificate.

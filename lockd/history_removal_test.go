@@ -41,13 +41,13 @@ func TestRemovalIsRejectedDuringHistoryCopy(t *testing.T) {
 	})
 }
 
-func TestNodeDoesNotLeaveDuringHistoryCopy(t *testing.T) {
+func TestStoppingNodeLeavesDuringHistoryCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startBlockedCopy(t)
 		c.Stop(2)
 		time.Sleep(2 * time.Second)
-		if h, err := c.Server(0).Health(t.Context()); err != nil || h.Voters != 5 {
-			t.Errorf("Health = %+v, %v; want 5 voters", h, err)
+		if h, err := c.Server(0).Health(t.Context()); err != nil || h.Voters != 4 {
+			t.Errorf("Health = %+v, %v; want 4 voters", h, err)
 		}
 	})
 }

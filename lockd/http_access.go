@@ -61,7 +61,7 @@ func (n *node) requireProtection(h http.Handler) http.Handler {
 			return
 		}
 		lacksTLS := usesTLS && r.TLS == nil
-		if lacksTLS && !mode.acceptsPlaintext() {
+		if lacksTLS && !n.config.acceptsPlaintextHTTP() {
 			w.Header().Set("Upgrade", "TLS/1.3")
 			http.Error(w, "this port requires TLS: use https://", http.StatusBadRequest)
 			return
@@ -95,14 +95,20 @@ func (n *node) checkAuthenticated(r *http.Request) error {
 	case n.httpUsesTLS() && requiresCertificates(n.config.ClientTLS):
 		return errors.New("client certificate required")
 	}
-	return errors.New("this node cannot authenticate callers, so it serves only probes and metrics to other hosts " +
-		"and proxies: send the request from the node's own host, or see docs/security.md")
+	return errors.New("this node cannot authenticate callers, so it serves only probes and metrics, unless a " +
+		"request is local (no proxy, no --no-loopback-trust); start it with --access-file, or with --insecure")
 }
 
 // admitsAnonymousHTTP reports whether a request that is not local needs neither a certificate nor a
 // credential. Without access rules, such a request can read the entire state.
 func (c *Config) admitsAnonymousHTTP() bool {
 	return (c.AccessFile != "" || c.Insecure) && !c.requiresClientCertificates()
+}
+
+// acceptsPlaintextHTTP reports whether a port with TLS also serves plaintext to other hosts. TLS
+// would protect nothing on a port that serves the entire state to every caller.
+func (c *Config) acceptsPlaintextHTTP() bool {
+	return c.TLSMode.acceptsPlaintext() || (c.AccessFile == "" && c.admitsAnonymousHTTP())
 }
 
 // isAuthenticated reports whether a request is local or has a verified certificate or a credential.
@@ -123,12 +129,12 @@ func (n *node) isAuthenticated(r *http.Request) bool {
 func (n *node) httpUsesTLS() bool { return n.config.ClientTLS != nil && !n.trustsLoopback() }
 
 // reportedHTTP returns the HTTP address for Status responses on the client port. The address starts
-// with https:// if even local requests need TLS.
+// with https:// if the port requires TLS, so that the CLI never falls back to plaintext.
 func (n *node) reportedHTTP() string {
 	switch {
 	case n.httpListener == nil:
 		return Off
-	case n.httpUsesTLS() && n.access != nil && !n.config.TLSMode.acceptsPlaintext():
+	case n.httpUsesTLS() && !n.config.acceptsPlaintextHTTP():
 		return "https://" + n.listenAddresses().HTTP
 	}
 	return n.listenAddresses().HTTP

@@ -515,7 +515,7 @@ func (n *node) advertisedClient() string {
 	if a := n.config.AdvertiseClient; a != "" && !isWildcard(a) {
 		return a
 	}
-	return dialableAddress(n.clientListener.Addr())
+	return dialableAddress(n.clientListener.Addr().String())
 }
 
 // advertisedRaft returns the advertised address of the Raft port.
@@ -528,7 +528,7 @@ func (n *node) advertisedRaft(listenAddr net.Addr) string {
 			return m.Raft
 		}
 	}
-	return dialableAddress(listenAddr)
+	return dialableAddress(listenAddr.String())
 }
 
 // expectsPeers reports whether other nodes are expected to connect to the Raft port.

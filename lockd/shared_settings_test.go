@@ -20,7 +20,8 @@ var unsharedFields = map[string]string{
 	"applies to the first start": "InitialCluster Join BootstrapExpect BootstrapFile BootstrapRecord TokenFloor NoWait",
 	"has its own check":          "ClusterName PreferredLeaders AccessFile GossipKey RaftTLS PeerTLS CheckNode",
 	"is needed on only one node": "MaxClusterVersion",
-	"depends on the host":        "MinFree Limits LogRetention DrainTimeout NoLoopbackTrust HTTPPublicURLs Pprof Insecure",
+	"depends on the host": "MinFree Limits LogRetention DrainTimeout NoLoopbackTrust HTTPPublicURLs " +
+		"Pprof Insecure",
 	"belongs to the program": "Listen Dial ListenPacket ReloadError Logger TracerProvider MeterProvider " +
 		"Metrics Ready Applied",
 }

@@ -245,7 +245,7 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 	}{
 		{lockd.TLSAllow, true, true, all},
 		{lockd.TLSPrefer, true, true, all},
-		{lockd.TLSOptionalClientCert, false, true, []string{"app client certificate", "browser http certificate"}},
+		{lockd.TLSOptionalClientCert, false, true, slices.Delete(slices.Clone(all), 1, 2)},
 		{lockd.TLSRequire, false, false, nil},
 	} {
 		t.Run(string(test.mode), func(t *testing.T) {
@@ -263,7 +263,7 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 						t.Errorf("accepts plaintext, TLS, mutual TLS: %v, want %v", got, want)
 					}
 					status, body := sim.httpGet(n, "/v1/locks", nil)
-					if (status == http.StatusOK) != test.acceptsPlaintext {
+					if (status == http.StatusOK) != test.acceptsAnonymous {
 						t.Errorf("API request in plaintext: unexpected response %d %s", status, body)
 					}
 					status, body = sim.httpGet(n, "/v1/locks", p.anonymousTLS)

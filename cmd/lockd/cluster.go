@@ -98,9 +98,9 @@ func (p *program) clusterCommand() *cli.Command {
 			{
 				Name: "init", Usage: "Bootstrap a new cluster", UsageText: "lockd cluster init [flags]",
 				Description: `Run this command once, on one of the nodes that were started with --join. The
-other nodes then join the new cluster. A single node that serves other hosts also
-needs the command. It waits for a node that is still starting, and fails if an
-endpoint already belongs to a cluster.
+other nodes then join the new cluster. A single node that serves other hosts
+also needs the command. It waits for a node that is still starting, and fails if
+an endpoint already belongs to a cluster.
 
 Nodes that were started with --initial-cluster or --bootstrap-expect create
 their cluster automatically and do not need this command. Neither do the Helm

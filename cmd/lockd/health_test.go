@@ -91,8 +91,8 @@ func TestLocalNodeWithTLS(t *testing.T) {
 		_, _ = w.Write([]byte(r.URL.Path + r.Header.Get("Authorization")))
 	}))
 	t.Cleanup(node.Close)
-	stdout, stderr, code := runInProcess(t, "health", "--ready", "--tls", "--listen-http", node.Listener.Addr().String(),
-		"--credential-file", clitest.WriteFile(t, "credential", "secret"))
+	stdout, stderr, code := runInProcess(t, "health", "--ready", "--tls",
+		"--listen-http", node.Listener.Addr().String(), "--credential-file", clitest.WriteFile(t, "credential", "secret"))
 	if code != 0 || stdout != "/ready" {
 		t.Errorf("health: got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}

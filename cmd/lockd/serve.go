@@ -29,6 +29,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/observability/telemetry"
+	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/security/audit"
 	"github.com/lockd/lockd/lockd"
@@ -111,8 +112,9 @@ func runServe(ctx context.Context, c *command.Context) error {
 		for _, problem := range telemetry.Check(func(name string) string { return vars[name] }) {
 			d.Warnf("%v", problem)
 		}
-		if gatewayErr := checkInstalledGateway(ctx, c); err != nil || gatewayErr != nil {
-			return exit.Join([]error{err, gatewayErr})
+		errs := []error{err, host.CheckMemoryLimits(), checkInstalledGateway(ctx, c)}
+		if errors.Join(errs...) != nil {
+			return exit.Join(errs)
 		}
 		return d.printSettings(c.Stdout)
 	}
@@ -124,18 +126,18 @@ func runServe(ctx context.Context, c *command.Context) error {
 	return service.WithListenHint(d.run(ctx, cfg))
 }
 
-// checkInstalledGateway checks the security settings of the host's gateway, if the command checks
+// checkInstalledGateway checks the settings of the host's gateway, if the command checks
 // the host's installed node.
 func checkInstalledGateway(ctx context.Context, c *command.Context) error {
 	if unit, _ := c.InstalledUnit(); unit == nil { // LoadSettings has reported the error
 		return nil
 	}
-	notice, err := gatewaycmd.CheckInstalled(ctx, c.Host.Root)
+	notices, err := gatewaycmd.CheckInstalled(ctx, c.Host.Root)
+	for _, notice := range notices {
+		c.Warnf("%s: %s", installed.Gateway, notice)
+	}
 	if err != nil {
 		return c.UsageErrorf("%s: %v", installed.Gateway, err)
-	}
-	if notice != "" {
-		c.Warnf("%s: %s", installed.Gateway, notice)
 	}
 	return nil
 }

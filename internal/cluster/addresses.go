@@ -118,12 +118,19 @@ func (n *Node) sendAddress(ctx context.Context, s raft.Status) {
 		return
 	}
 	recipients := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == n.Self })
-	for i, p := range recipients {
+	n.sendAddressTo(ctx, n.atCurrentAddresses(recipients))
+}
+
+// atCurrentAddresses returns a copy of members in which each connected peer has the address of its
+// connection, which may be newer than the configuration.
+func (n *Node) atCurrentAddresses(members []raft.Peer) []raft.Peer {
+	members = slices.Clone(members)
+	for i, p := range members {
 		if address, connected := n.Transport.PeerAddress(p.ID); connected {
-			recipients[i].Address = address
+			members[i].Address = address
 		}
 	}
-	n.sendAddressTo(ctx, recipients)
+	return members
 }
 
 func (n *Node) sendAddressTo(ctx context.Context, recipients []raft.Peer) {
@@ -165,7 +172,7 @@ func (n *Node) FindMovedMembers(
 			n.sendAddressTo(ctx, unlisted)
 		}
 	}
-	return nil //nolint:nilerr // the wait fails only when ctx ends
+	return nil // the wait fails only when ctx ends
 }
 
 // indexOfOutdated returns the index of a member in c.Peers if c lists it with another address than

@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxHistoryWait is how long a removal waits for copies of the lock history. It leaves time for
-	// the removal within commandTimeout, and within the default drain timeout of a node that leaves.
+	// the removal within commandTimeout.
 	maxHistoryWait      = 5 * time.Second
 	historyPollInterval = 250 * time.Millisecond
 )
@@ -21,7 +21,8 @@ const (
 var errHistoryPending = errors.New("has not finished copying the lock history")
 
 // checkHistoryCopies returns an error if cmd would remove a running voter whose history another
-// member has yet to copy. Members that do not respond, or that cannot write, do not count.
+// member has yet to copy. Members that do not respond, or that cannot write, do not count. A voter
+// that is stopping is not kept either, because it would stop anyway and weaken the quorum.
 func (n *Node) checkHistoryCopies(
 	ctx context.Context, s raft.Status, target raft.Peer, cmd nodetypes.ClusterCommand,
 ) error {
@@ -37,7 +38,7 @@ func (n *Node) checkHistoryCopies(
 	}
 	members := slices.DeleteFunc(s.Config.Peers(), isSilent)
 	infos := n.pollMembers(ctx, members)
-	if infos[target.ID] == nil {
+	if info := infos[target.ID]; info == nil || info.Report.Stopping {
 		return context.Cause(ctx) // a canceled poll does not show that the target is down
 	}
 	for _, p := range members {

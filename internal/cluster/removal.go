@@ -107,7 +107,7 @@ func (n *Node) checkRemoval(ctx context.Context, round int) error {
 // voters that this node knows have been replaced.
 func (n *Node) addressesToQuery(c raft.Config, round int) []string {
 	var voters, others []string
-	for _, p := range c.Peers() {
+	for _, p := range n.atCurrentAddresses(c.Peers()) {
 		switch {
 		case p.ID == n.Self:
 		case c.IsVoter(p.ID):

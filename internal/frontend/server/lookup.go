@@ -19,12 +19,17 @@ func namesSize(names []string) (n int) {
 	return n
 }
 
-func checkTokens(t *locktable.Table, req *wire.CheckTokens) []locktypes.Check {
+// checkTokens returns the state of each token. During an embargo, it confirms none: a restored hold
+// may have ended after the backup, and its lock may have had another holder since.
+func checkTokens(t *locktable.Table, req *wire.CheckTokens) ([]locktypes.Check, *result) {
 	checks := make([]locktypes.Check, len(req.Tokens))
 	for i, token := range req.Tokens {
 		checks[i] = t.CheckToken(token.Name, token.Token)
+		if checks[i].Validity == locktable.Valid && t.EmbargoLeft() > 0 {
+			return nil, rejection(wire.Embargo, 0, "a restored token cannot be confirmed until the embargo ends")
+		}
 	}
-	return checks
+	return checks, nil
 }
 
 // getLock returns a lock with as many holders and waiters as fit in a response. Holders take

@@ -230,7 +230,9 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 		clock := readClock(t)
 		switch req := q.request.(type) {
 		case *wire.CheckTokens:
-			m = &wire.TokensReply{ID: q.id, Index: index, Clock: clock, Checks: checkTokens(t, req)}
+			reply := &wire.TokensReply{ID: q.id, Index: index, Clock: clock}
+			reply.Checks, res = checkTokens(t, req)
+			m = reply
 		case *wire.Get:
 			lock, found := getLock(t, req, clock)
 			q.redactLock(&lock)
@@ -261,6 +263,9 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 			targets = findLivenessTargets(t, m)
 		}
 	})
+	if res != nil {
+		return nil, res
+	}
 	s.fillLiveness(ctx, targets)
 	return m, nil
 }

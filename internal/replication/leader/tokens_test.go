@@ -20,9 +20,10 @@ type clockedNode struct {
 	grants uint64
 }
 
-func newClockedNode(t *testing.T, year int64) *clockedNode {
+// newClockedNode returns a node whose clock is in 2030.
+func newClockedNode(t *testing.T) *clockedNode {
 	n := &clockedNode{}
-	n.year.Store(year)
+	n.year.Store(2030)
 	n.fakeNode = newFakeNode(t, func(o *leader.Options) {
 		o.WallClock = func(context.Context) (time.Time, error) {
 			<-time.NewTimer(100 * time.Millisecond).C // the round trip to a quorum
@@ -51,7 +52,7 @@ func (n *clockedNode) wantTokenFrom(year int64) {
 
 func TestTokensFollowTheClockAfterEveryInterruption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newClockedNode(t, 2030)
+		n := newClockedNode(t)
 		n.becomeLeader(2)
 		n.wantTokenFrom(2030)
 
@@ -82,7 +83,7 @@ func TestTokensFollowTheClockAfterEveryInterruption(t *testing.T) {
 
 func TestTokensAreRaisedBeforeTheEmbargoEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newClockedNode(t, 2030)
+		n := newClockedNode(t)
 		n.apply(1, locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1, Exact: true}))
 		n.apply(1, locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{2}, Wait: time.Second, Exact: true}))
 		n.becomeLeader(2)
@@ -105,7 +106,7 @@ func TestTokensAreRaisedBeforeTheEmbargoEnds(t *testing.T) {
 func TestEndWaitRaisesTokensButNeverLowersThem(t *testing.T) {
 	for _, year := range []int64{2029, 2031} {
 		synctest.Test(t, func(t *testing.T) {
-			n := newClockedNode(t, 2030)
+			n := newClockedNode(t)
 			n.apply(1, locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1, Exact: true}))
 			n.apply(1, locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{2}, Wait: time.Hour, Exact: true}))
 			n.becomeLeader(2)
@@ -121,7 +122,7 @@ func TestEndWaitRaisesTokensButNeverLowersThem(t *testing.T) {
 
 func TestClockErrorBetweenCommandsDoesNotRaiseTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newClockedNode(t, 2030)
+		n := newClockedNode(t)
 		n.becomeLeader(2)
 		time.Sleep(time.Second)
 		n.year.Store(2050)

@@ -45,7 +45,8 @@ func TestMixedUpgradeOnNetwork(t *testing.T) {
 			f.deploy(regexp.MustCompile(`(?m)^(` + omitted + `):.*\n`))
 			isOpen, config := name == "open", client.Config{Dial: f.lab.Dial(operatorHost)}
 			if !isOpen {
-				config.CAFile, config.CertFile, config.KeyFile = f.path("ca.pem"), f.path("admin.pem"), f.path("admin.key")
+				config.CAFile = f.path("ca.pem")
+				config.CertFile, config.KeyFile = f.path("admin.pem"), f.path("admin.key")
 				f.tlsFlags = []string{"--cacert", config.CAFile, "--cert", config.CertFile, "--key", config.KeyFile}
 			}
 			var env []string

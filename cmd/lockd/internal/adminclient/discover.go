@@ -92,8 +92,11 @@ func (c *Client) candidates(ctx context.Context, sources ProbeList, p Purpose) (
 			if t := findTarget(targets, address); t != nil {
 				t.omitCredential, t.tlsOnly = t.omitCredential && omitCredential, t.tlsOnly || probe.httpTLS
 			} else {
-				targets = append(targets,
-					&Target{Address: address, omitCredential: omitCredential, tlsOnly: probe.httpTLS})
+				t = &Target{Address: address, omitCredential: omitCredential, tlsOnly: probe.httpTLS}
+				if probe.err == nil {
+					t.acceptsPlaintext, t.serverName = !probe.httpTLS, netaddr.Host(probe.Endpoint)
+				}
+				targets = append(targets, t)
 			}
 		}
 	}

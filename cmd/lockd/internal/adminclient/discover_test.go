@@ -3,6 +3,8 @@ package adminclient
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -73,5 +75,23 @@ func TestTLSSettingsSelectTLSWithoutPlaintextProbe(t *testing.T) {
 	node.Close()
 	if want := []string{"/status "}; !slices.Equal(requests, want) {
 		t.Errorf("plaintext requests: %q, want %q", requests, want)
+	}
+}
+
+func TestRedirectDoesNotSendCredentialInPlaintext(t *testing.T) {
+	tier.System(t)
+	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("got a plaintext request with the credential %q", r.Header.Get("Authorization"))
+	}))
+	defer plain.Close()
+	proxy := httptest.NewTLSServer(http.RedirectHandler(plain.URL, http.StatusTemporaryRedirect))
+	defer proxy.Close()
+	c := newTestClient(&tls.Config{RootCAs: x509.NewCertPool()})
+	cfg, _ := c.TLSConfig()
+	cfg.RootCAs.AddCert(proxy.Certificate())
+	c.Credential = func() ([]byte, error) { return []byte("secret"), nil }
+	_, err := c.fetchFrom(t.Context(), ParseTarget(proxy.URL), http.MethodGet, "/status", nil)
+	if e, ok := errors.AsType[*ResponseError](err); !ok || e.StatusCode != http.StatusTemporaryRedirect {
+		t.Errorf("got %v, want the redirect as an error", err)
 	}
 }

@@ -158,11 +158,11 @@ func (c *Client) Send(ctx context.Context, t *Target, method, path string, body 
 
 // roundTrip sends a request to t over TLS or in plaintext.
 //
-// A node with a certificate has no TLS on a loopback port that it trusts, and a gateway has none on
-// its port for probes. A request to such a port is repeated in plaintext, without the credential.
+// If the port has no TLS, the request is repeated in plaintext, without the credential. That needs a
+// loopback port, a probe, or a node that has reported on its client port that it accepts plaintext.
 func (c *Client) roundTrip(request *http.Request, t *Target, isProbe bool) (*http.Response, error) {
 	cfg, err := c.TLSConfig()
-	mayLackTLS := !t.tlsOnly && (isProbe || netaddr.IsLoopback(netaddr.Host(t.Address)))
+	mayLackTLS := !t.tlsOnly && (isProbe || t.acceptsPlaintext || netaddr.IsLoopback(netaddr.Host(t.Address)))
 	switch {
 	case cfg == nil && err == nil && !t.tlsOnly:
 		if err := c.checkPlaintext(request, t); err != nil {
@@ -173,12 +173,17 @@ func (c *Client) roundTrip(request *http.Request, t *Target, isProbe bool) (*htt
 		cfg = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
 	case err != nil:
 		return nil, err
+	case cfg != nil && cfg.ServerName == "":
+		cfg.ServerName = t.serverName
 	}
 	response, err := c.do(request, "https", cfg)
 	if !mayLackTLS || !diagnose.LacksTLS(err) {
 		return response, err
 	}
 	request.Header.Del("Authorization")
+	if err := c.checkPlaintext(request, t); err != nil {
+		return nil, err
+	}
 	return c.do(request, "http", nil)
 }
 
@@ -204,15 +209,24 @@ func (c *Client) do(request *http.Request, scheme string, cfg *tls.Config) (*htt
 		TLSClientConfig:       cfg,
 		DisableKeepAlives:     true,
 	}
-	response, err := (&http.Client{Transport: transport}).Do(request)
+	response, err := (&http.Client{Transport: transport, CheckRedirect: keepScheme}).Do(request)
 	if err != nil {
 		return nil, diagnose.HTTPError(request.URL.Host, err)
 	}
-	if response.Header.Get("Upgrade") != "" {
+	if response.StatusCode == http.StatusBadRequest && strings.HasPrefix(response.Header.Get("Upgrade"), "TLS/") {
 		_ = response.Body.Close()
 		return nil, diagnose.TLSRequired.Wrap(request.URL.Host, nil)
 	}
 	return response, nil
+}
+
+// keepScheme follows a few redirects, but none that would send the request in plaintext.
+func keepScheme(request *http.Request, via []*http.Request) error {
+	const maxRedirects = 10
+	if request.URL.Scheme != "https" || len(via) >= maxRedirects {
+		return http.ErrUseLastResponse
+	}
+	return nil
 }
 
 // deniedHint returns the hint for a request that the access rules of an HTTP port rejected.

@@ -36,6 +36,11 @@ const (
 type Target struct {
 	Address string // host:port
 	tlsOnly bool   // never use plaintext
+	// acceptsPlaintext is true if the node has reported that on its client port.
+	acceptsPlaintext bool
+	// serverName is the host of the node's endpoint, which its certificate is known to have. It is
+	// empty if the node was not discovered.
+	serverName string
 	// omitCredential is true if Address is a loopback address that was derived from a remote
 	// endpoint. A different node may be listening there, so the credential is not sent.
 	omitCredential bool

@@ -124,8 +124,8 @@ func (c *Context) warnAboutSettings(settings *config.Config) {
 		c.Warnf("this node does not use TLS, because tls_cert is not set")
 	}
 	if c.IsOneOf("serve") && c.Flags.Bool("check-config") && settings.RestrictsRemoteHTTP() {
-		c.Warnf("other hosts and proxies can use only /health, /ready and /metrics on the HTTP port, " +
-			"unless they have TLS and a client certificate; see docs/security.md")
+		c.Warnf("without access rules, HTTP requests that are not local can use only /health, /ready and /metrics, " +
+			"unless they have a client certificate or the node has LOCKD_INSECURE=true; see docs/security.md")
 	}
 }
 

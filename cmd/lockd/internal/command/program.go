@@ -215,7 +215,7 @@ func globalFlags() []cli.Flag {
 		&cli.BoolFlag{
 			Name:     "insecure",
 			EnvVars:  []string{"LOCKD_INSECURE"},
-			Usage:    "Allow traffic beyond loopback without encryption or authentication; certificates are still verified",
+			Usage:    "Allow unprotected traffic beyond loopback; certificates are still verified",
 			Category: securityCategory,
 		},
 	}

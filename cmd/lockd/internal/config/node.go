@@ -166,7 +166,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 // rules by which it could serve them without a client certificate.
 func (c *Config) RestrictsRemoteHTTP() bool {
 	isPublished := !netaddr.IsLoopback(netaddr.Host(c.ListenHTTP)) || c.NoLoopbackTrust || len(c.HTTPPublicURLs) > 0
-	isOpen := c.Insecure && c.TLSCert == ""
+	isOpen := c.Insecure && c.TLSClientCA == ""
 	return c.ListenHTTP != lockd.Off && isPublished && c.AccessFile == "" && !isOpen
 }
 

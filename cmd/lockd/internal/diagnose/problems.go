@@ -183,7 +183,8 @@ var (
 	SecretInPlaintext = &Problem{
 		Code:   exit.Failure,
 		Format: "the request was not sent to %s: it contains a secret, and the connection is not encrypted",
-		Cause:  "The request has a credential or a gossip key, the node is on another host, and the command has no TLS settings.",
+		Cause: "The request has a credential or a gossip key, the node is on another host, " +
+			"and the command has no TLS settings.",
 		Remedy: "pass --cacert FILE or --tls; to send the secret in plaintext, pass --insecure",
 	}
 	HTTPOff = &Problem{

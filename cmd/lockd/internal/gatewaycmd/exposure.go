@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/installed"
+	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -66,11 +67,11 @@ func (e exposure) check() error {
 	var missing []string
 	if e.plaintextEndpoint != "" {
 		missing = append(missing, fmt.Sprintf("requests and credentials would reach the node %s in plaintext; "+
-			"set --cacert ca.pem", e.plaintextEndpoint))
+			"set --cacert ca.pem, and --cert and --key if the nodes require client certificates", e.plaintextEndpoint))
 	}
 	if e.remoteListener != "" && !e.hasTLS {
 		missing = append(missing, fmt.Sprintf("the listener %s has no TLS; in the directory of lockd setup, run "+
-			`"lockd tls node --cluster-name gateway gateway=HOST", `+
+			`"lockd tls node --cluster-name gateway gateway=HOST" with the name that callers use, `+
 			"and set --tls-cert gateway.pem --tls-key gateway.key", e.remoteListener))
 	}
 	if e.remoteListener != "" && !e.hasClientCA && !e.requiresCredential() {
@@ -119,21 +120,27 @@ func (e exposure) notice() string {
 	return ""
 }
 
-// CheckInstalled checks the security settings of the gateway's systemd unit, without starting it.
-// The error is the reason why that gateway would not start. The notice describes the callers that
-// it would reject by default. Both are empty if the unit has no settings. For root, see
+// CheckInstalled checks the security and telemetry settings of the gateway's systemd unit, without
+// starting it. The error is the reason why that gateway would not start. The notices describe
+// defaults that may be unexpected. Both are empty if the unit has no settings. For root, see
 // [installed.Read].
-func CheckInstalled(ctx context.Context, root string) (notice string, err error) {
+func CheckInstalled(ctx context.Context, root string) (notices []string, err error) {
 	unit, err := installed.Read(root, installed.Gateway)
 	switch {
 	case unit == nil || errors.Is(err, fs.ErrNotExist):
-		return "", nil
+		return nil, nil
 	case err != nil:
-		return fmt.Sprintf("not checked: %v", err), nil
+		return []string{fmt.Sprintf("not checked: %v", err)}, nil
+	}
+	for _, problem := range telemetry.Check(unit.Get) {
+		notices = append(notices, problem.Error())
 	}
 	e := readExposure(ctx, func(flag string) string { return unit.Get(cmdline.Variable(flag)) })
 	if err := e.check(); err != nil {
-		return "", err
+		return notices, err
 	}
-	return e.notice(), nil
+	if notice := e.notice(); notice != "" {
+		notices = append(notices, notice)
+	}
+	return notices, nil
 }

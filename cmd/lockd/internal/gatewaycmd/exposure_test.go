@@ -85,6 +85,7 @@ func TestCheckInstalled(t *testing.T) {
 		"LOCKD_LISTEN_REDIS=7379":                        {},
 		"LOCKD_LISTEN_REDIS=0.0.0.0":                     {hasError: true},
 		"LOCKD_LISTEN_REDIS=0.0.0.0 LOCKD_INSECURE=true": {},
+		"OTEL_SDK_DISABLED=1":                            {hasNotice: true},
 		"LOCKD_CERT=a":                                   {hasNotice: true},
 		"LOCKD_CERT=a LOCKD_REQUIRE_CREDENTIAL=false":    {},
 	} {
@@ -93,7 +94,7 @@ func TestCheckInstalled(t *testing.T) {
 			t.Fatal(err)
 		}
 		notice, err := CheckInstalled(t.Context(), root)
-		if (notice != "") != want.hasNotice || (err != nil) != want.hasError {
+		if (len(notice) > 0) != want.hasNotice || (err != nil) != want.hasError {
 			t.Errorf("%s: got the notice %q and the error %v, want %+v", variables, notice, err, want)
 		}
 	}

@@ -185,11 +185,22 @@ func (u *Unit) readEnvironmentFiles(value string) error {
 	return errors.Join(errs...)
 }
 
-// applyFlags converts the node settings in a command line to variables.
+// gatewayFlags lists the flags that determine a gateway's exposure and are not node settings.
+var gatewayFlags = []string{
+	"listen-redis", "listen-kubernetes", "require-credential", "endpoints", "tls", "cacert", "cert", "credential-file",
+}
+
+// applyFlags converts the settings in a command line to variables.
 func (u *Unit) applyFlags(words []string, file string) {
+	if i := slices.IndexFunc(words, func(word string) bool { return word == "serve" || word == "gateway" }); i >= 0 {
+		words = slices.Delete(words, i, i+1) // the command is not the value of a flag before it
+	}
 	for i, word := range words {
 		name, value, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
-		isSetting := name == "config" || len(config.Flags(name)) > 0
+		if name == "e" {
+			name = "endpoints"
+		}
+		isSetting := name == "config" || len(config.Flags(name)) > 0 || slices.Contains(gatewayFlags, name)
 		if !strings.HasPrefix(word, "-") || !isSetting {
 			continue
 		}
