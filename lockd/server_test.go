@@ -307,6 +307,7 @@ func TestCloseStopsRunImmediately(t *testing.T) {
 			InitialCluster: []lockd.Member{{Name: "n1", Raft: "n1:1"}, {Name: "n2", Raft: "n2:1"}},
 			ListenClient:   "n1:2",
 			ListenRaft:     "n1:1",
+			Insecure:       true,
 			Dial: func(ctx context.Context, _ string) (net.Conn, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()

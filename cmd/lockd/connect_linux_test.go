@@ -508,7 +508,7 @@ func TestClusterStatusJoinAdvice(t *testing.T) {
 		want           string
 		wantCommands   bool // advice suggests "cluster init" or "cluster join"
 	}{
-		{nil, nil, "--initial-cluster", false},
+		{nil, nil, "mount the node's volume", true},
 		{texts("n1", "n2"), []lockd.GossipMember{self}, "--initial-cluster", false},
 		{nil, []lockd.GossipMember{self, member}, "automatically", false},
 		{nil, []lockd.GossipMember{self}, "--bootstrap-expect", true},

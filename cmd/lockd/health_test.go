@@ -92,7 +92,8 @@ func TestLocalNodeWithTLS(t *testing.T) {
 	}))
 	t.Cleanup(node.Close)
 	stdout, stderr, code := runInProcess(t, "health", "--ready", "--tls",
-		"--listen-http", node.Listener.Addr().String(), "--credential-file", clitest.WriteFile(t, "credential", "secret"))
+		"--listen-http", node.Listener.Addr().String(),
+		"--credential-file", clitest.WriteFile(t, "credential", "secret"))
 	if code != 0 || stdout != "/ready" {
 		t.Errorf("health: got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}

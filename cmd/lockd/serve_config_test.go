@@ -324,6 +324,7 @@ replace_after: 600
 idle_timeout: 1 day
 max_connections: 1e+06
 listen_client: 0.0.0.0:9000
+insecure: Yes
 advertise_client: N1
 listen_raft: tcp://127.0.0.2/
 listen_http: false
