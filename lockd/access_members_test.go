@@ -40,7 +40,7 @@ func TestNodeWithoutRulesIsNotAdmitted(t *testing.T) {
 				if _, body := sim.httpGet(n4, "/ready", nil); !strings.Contains(body, "n1 has access rules") {
 					t.Errorf("/ready of n4 = %q, want the reason for the rejection", body)
 				}
-				if status, _ := sim.httpGet(n4, "/snapshot", nil); status != http.StatusServiceUnavailable {
+				if status, _ := sim.httpGet(n4, "/snapshot", p.appTLS); status != http.StatusServiceUnavailable {
 					t.Errorf("/snapshot of n4 has status %d, want 503", status)
 				}
 

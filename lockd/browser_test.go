@@ -77,12 +77,12 @@ func TestAPIRequiresCertificateForRemoteRequests(t *testing.T) {
 	}
 }
 
-// TestRemoteAPIIsReadOnlyWithoutRules checks that remote callers can read but not write if the node
-// has no access rules.
+// TestRemoteAPIIsReadOnlyWithoutRules checks that remote callers can read but not write if an
+// insecure node has no access rules.
 func TestRemoteAPIIsReadOnlyWithoutRules(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	c := testcluster.Start(t, 1)
+	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Insecure = true })
 	for _, test := range []struct {
 		route, forwardedFor string
 		want                int

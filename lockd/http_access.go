@@ -32,8 +32,8 @@ func (n *node) handler() http.Handler {
 		})
 	}
 	publicURLs, _ := admin.ParsePublicURLs(n.config.HTTPPublicURLs) // Config.Validate reports the error
-	h = admin.ProtectFromBrowsers(n.withAPI(h), n.isOwnHost, publicURLs...)
-	h = admin.SupportProxies(n.auditHTTP(n.requireProtection(h)), publicURLs)
+	h = admin.ProtectFromBrowsers(n.requireProtection(n.withAPI(h)), n.isOwnHost, publicURLs...)
+	h = admin.SupportProxies(n.auditHTTP(h), publicURLs)
 	if n.config.NoLoopbackTrust {
 		h = admin.DistrustLoopback(h)
 	}

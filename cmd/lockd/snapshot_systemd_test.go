@@ -39,7 +39,7 @@ func TestBackupUnitOnPlainNode(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	// The node treats the command as a remote client, which may not send admin commands.
-	node := clitest.StartCluster(t, 1, func(_ int, c *lockd.Config) { c.NoLoopbackTrust = true })
+	node := clitest.StartCluster(t, 1, func(_ int, c *lockd.Config) { c.NoLoopbackTrust, c.Insecure = true, true })
 	address, packaged := node.Addresses(0).HTTP, readSystemdFile(t, "backup.env")
 	runBackupUnit(t, "LOCKD_NAME=n1\nLOCKD_TLS_CERT=node.pem\nLOCKD_LISTEN_HTTP="+address+"\n"+packaged)
 	runBackupUnit(t, "LOCKD_CONFIG="+clitest.WriteFile(t, "lockd.yaml", "listen_http: "+address)+"\n"+packaged)

@@ -318,6 +318,7 @@ func TestRecoveredNodeRequiresAdvertiseAddress(t *testing.T) {
 		"AdvertiseClient": func(c *lockd.Config) { c.ListenClient = "[::]:0" },
 	} {
 		bad := c
+		bad.Insecure = true
 		useWildcard(&bad)
 		bad.Ready = func(lockd.Addresses) { t.Errorf("node became ready without %s, want it to exit", setting) }
 		server, err := lockd.New(bad)

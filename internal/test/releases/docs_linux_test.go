@@ -31,6 +31,9 @@ var deliberateBreaks = []deliberateBreak{
 	// The pages use these two words for other things, but the check cannot distinguish that.
 	{"python", "lockd.Lease no longer exists", "Replace the names that are listed under"},
 	{"python", "lockd.BROKEN no longer exists", "Replace the names that are listed under"},
+	{"go", "not enough arguments in call to s.gate.Admit", "Give each fencing gate a client"},
+	{"typescript", "Expected 1 arguments, but got 0", "Give each fencing gate a client"},
+	{"java", "constructor Gate in class Gate cannot be applied", "Give each fencing gate a client"},
 }
 
 // checks contains the subtests of TestReleasedDocs. Each returns its findings.

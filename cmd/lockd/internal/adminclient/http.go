@@ -158,43 +158,44 @@ func (c *Client) Send(ctx context.Context, t *Target, method, path string, body 
 
 // roundTrip sends a request to t over TLS or in plaintext.
 //
-// If the port has no TLS, the request is repeated in plaintext, without the credential. That needs a
-// loopback port, a probe, or a node that has reported on its client port that it accepts plaintext.
+// If the port has no TLS, or the TLS files are unreadable, it falls back to plaintext without the
+// credential. That needs a loopback port, a probe, or a node that has reported on its client port
+// that it accepts plaintext.
 func (c *Client) roundTrip(request *http.Request, t *Target, isProbe bool) (*http.Response, error) {
-	cfg, err := c.TLSConfig()
-	mayLackTLS := !t.tlsOnly && (isProbe || t.acceptsPlaintext || netaddr.IsLoopback(netaddr.Host(t.Address)))
+	cfg, cfgErr := c.TLSConfig()
 	switch {
-	case cfg == nil && err == nil && !t.tlsOnly:
-		if err := c.checkPlaintext(request, t); err != nil {
-			return nil, err
-		}
-		return c.do(request, "http", nil)
+	case cfg == nil && cfgErr == nil && !t.tlsOnly:
+		return c.doPlaintext(request, t)
 	case isProbe: // a probe carries no secrets, and must work without the CA certificate
-		cfg = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
-	case err != nil:
-		return nil, err
+		cfg, cfgErr = &tls.Config{InsecureSkipVerify: true}, nil //nolint:gosec // see above
 	case cfg != nil && cfg.ServerName == "":
 		cfg.ServerName = t.serverName
 	}
-	response, err := c.do(request, "https", cfg)
-	if !mayLackTLS || !diagnose.LacksTLS(err) {
-		return response, err
+	mayLackTLS := !t.tlsOnly && (isProbe || t.acceptsPlaintext || netaddr.IsLoopback(netaddr.Host(t.Address)))
+	if cfgErr == nil {
+		response, err := c.do(request, "https", cfg)
+		if !mayLackTLS || !diagnose.LacksTLS(err) {
+			return response, err
+		}
+	} else if !mayLackTLS {
+		return nil, cfgErr
 	}
 	request.Header.Del("Authorization")
-	if err := c.checkPlaintext(request, t); err != nil {
-		return nil, err
+	response, err := c.doPlaintext(request, t)
+	if cfgErr != nil && diagnose.RequiresTLS(err) {
+		return nil, cfgErr
 	}
-	return c.do(request, "http", nil)
+	return response, err
 }
 
-// checkPlaintext returns an error if a request without TLS would carry a secret across a network.
-func (c *Client) checkPlaintext(request *http.Request, t *Target) error {
+// doPlaintext sends a request without TLS, unless it would carry a secret across a network.
+func (c *Client) doPlaintext(request *http.Request, t *Target) (*http.Response, error) {
 	hasGossipKey := c.SendsGossipKey && request.Method == http.MethodPost
 	hasSecret := hasGossipKey || request.Header.Get("Authorization") != ""
 	if !hasSecret || c.Insecure || netaddr.IsLocal(request.Context(), t.Address) {
-		return nil
+		return c.do(request, "http", nil)
 	}
-	return diagnose.SecretInPlaintext.Wrap(t.String(), nil)
+	return nil, diagnose.SecretInPlaintext.Wrap(t.String(), nil)
 }
 
 // do sends a copy of request with the given scheme.

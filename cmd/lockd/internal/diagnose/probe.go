@@ -110,6 +110,9 @@ func IsUnreachable(err error) bool {
 // in plaintext.
 func LacksTLS(err error) bool { return isProblem(err, HTTPWithoutTLS) }
 
+// RequiresTLS reports whether err means that a port has rejected a request in plaintext.
+func RequiresTLS(err error) bool { return isProblem(err, TLSRequired) }
+
 // ServesHTTP reports whether addr responds to an HTTP request.
 func ServesHTTP(ctx context.Context, addr string, timeout time.Duration) bool {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/health", nil)
