@@ -221,10 +221,10 @@ func (c *cmdContext) waitForBreak(
 		reqCtx, cancel := context.WithTimeout(ctx, c.Timeout())
 		check, err := cl.CheckToken(reqCtx, name, h.Token)
 		cancel()
-		if err != nil {
+		if err != nil && !command.IsEmbargo(err) { // an embargo hides only a hold that still exists
 			return err
 		}
-		if check.Validity != client.TokenValid {
+		if err == nil && check.Validity != client.TokenValid {
 			c.Infof("revoked %q from %s after %s", name, h.Identity, apitypes.ApproxDuration(time.Since(start)))
 			return nil
 		}

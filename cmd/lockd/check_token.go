@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
@@ -43,6 +46,12 @@ func runCheckToken(ctx context.Context, c *cmdContext) error {
 	}
 	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		check, err := cl.CheckToken(ctx, args[0], token)
+		if command.IsEmbargo(err) {
+			return &exit.Error{
+				Code: exit.Unavailable, Hint: diagnose.Embargo.Remedy,
+				Err: errors.New("the token belongs to a restored lease, which may have ended after the backup"),
+			}
+		}
 		if err != nil {
 			return err
 		}

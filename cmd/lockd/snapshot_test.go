@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -203,5 +204,37 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	_, stderr, code = clitest.Run(t, "", "snapshot", "save", filepath.Join(dir, "x"), "--http", "127.0.0.1:1")
 	if code != exit.Unavailable || !strings.Contains(stderr, "address with --http") {
 		t.Errorf("no node: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
+	}
+}
+
+// During the embargo, the cluster confirms no restored token, but an operator can break its lease.
+func TestRestoredLeaseDuringEmbargo(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	old := clitest.StartCluster(t, 1).Addresses(0).Client
+	dir := t.TempDir()
+	file, dataDir := filepath.Join(dir, "state.snap"), filepath.Join(dir, "data")
+	expect := func(endpoint string, wantCode int, want string, args ...string) string {
+		t.Helper()
+		stdout, stderr, code := clitest.Run(t, endpoint, args...)
+		if code != wantCode || !strings.Contains(stderr, want) {
+			t.Fatalf("%v: got exit code %d, want %d and %q; stderr: %s", args, code, wantCode, want, stderr)
+		}
+		return strings.TrimSpace(stdout)
+	}
+	ref, err := client.ParseLeaseRef(expect(old, 0, "", "lease", "acquire", "long", "--ttl", "1h"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(old, 0, "", "snapshot", "save", file)
+	expect("", 0, "", "snapshot", "restore", file, "--data-dir", dataDir, "--name", "n1")
+	endpoint := clitest.StartCluster(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dataDir }).Addresses(0).Client
+
+	waiting := clitest.NewProcess(t, endpoint, "break", "long").Start()
+	waiting.WaitForLog("waiting; use --no-wait")
+	expect(endpoint, exit.Unavailable, "restored lease", "check-token", "long", strconv.FormatUint(ref.Token, 10))
+	expect(endpoint, 0, "revoked", "break", "long", "--now")
+	if code := waiting.ExitCode(); code != 0 {
+		t.Errorf("break: got exit code %d, stderr: %s", code, waiting.ErrBuf.String())
 	}
 }

@@ -65,8 +65,8 @@ func (g *Gateway) checkCluster(ctx context.Context) error {
 		return g.pool.checkOwnIdentity(ctx)
 	case g.pool.opts.RequireCredential:
 		g.pool.forgetVerifications()
-		return fmt.Errorf("%w; enable access rules, set --tls-client-ca, or set --require-credential=false",
-			ErrNoAccessRules)
+		return fmt.Errorf("%w; enable access rules, set --tls-client-ca, "+
+			"or set --require-credential=false (beyond loopback, with --insecure)", ErrNoAccessRules)
 	}
 	return g.pool.own.checkLeaderLink(ctx)
 }

@@ -86,7 +86,8 @@ func ExplainObstacle(e client.Explanation, queueText string) string {
 	case client.ObstacleNone:
 		return name + " is free: a request would be granted now"
 	case client.ObstacleRestore:
-		return "the cluster was restored and will not grant locks for another " + ApproxDuration(e.Left)
+		return "the cluster was restored and will not grant locks for another " + ApproxDuration(e.Left) +
+			", unless an operator runs lockd cluster end-wait"
 	case client.ObstacleKind:
 		return fmt.Sprintf("%s is in use as %s, which does not fit the request", name, describeKind(e.Lock.Slots))
 	case client.ObstacleHeld:

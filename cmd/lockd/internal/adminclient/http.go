@@ -2,6 +2,7 @@ package adminclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -110,7 +111,7 @@ func (c *Client) fetchFrom(ctx context.Context, t *Target, method, path string, 
 		err = &ResponseError{
 			StatusCode: response.StatusCode,
 			Code:       lockd.ErrorCode(response.Header.Get(lockd.ErrorCodeHeader)),
-			Body:       strings.TrimSpace(string(text)),
+			Body:       cmp.Or(strings.TrimSpace(string(text)), response.Status),
 		}
 	}
 	return text, err

@@ -58,10 +58,16 @@ func (c *Context) DiagnoseError(ctx context.Context, err error) error {
 	return diagnose.WithDevHint(err)
 }
 
+// IsEmbargo reports whether the embargo of a restored cluster has caused a client error.
+func IsEmbargo(err error) bool {
+	clientErr, ok := errors.AsType[*client.Error](err)
+	return ok && clientErr.Code == codeEmbargo
+}
+
 // findCause returns the specific cause of a client error. If no node was available, it probes each
 // endpoint.
 func (c *Context) findCause(ctx context.Context, err error) error {
-	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Code == codeEmbargo {
+	if clientErr, ok := errors.AsType[*client.Error](err); ok && IsEmbargo(err) {
 		return diagnose.Embargo.Wrap(cmp.Or(clientErr.Name, "this"), nil)
 	}
 	if errors.Is(err, client.ErrDiskStalled) {

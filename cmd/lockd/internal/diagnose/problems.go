@@ -114,7 +114,8 @@ var (
 		Code:   exit.Unavailable,
 		Format: "%s requires a client certificate",
 		Cause:  "The node has a `tls_client_ca`, which enables mTLS.",
-		Remedy: "pass --cert FILE and --key FILE, or set LOCKD_CERT and LOCKD_KEY",
+		Remedy: "pass --cert FILE and --key FILE, or set LOCKD_CERT and LOCKD_KEY; " +
+			"to create them, run: lockd tls client NAME",
 	}
 	Unresponsive = &Problem{
 		Code:   exit.Unavailable,
