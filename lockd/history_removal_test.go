@@ -21,6 +21,7 @@ func startBlockedCopy(t *testing.T) *testcluster.Cluster {
 	c.Net.BlockPort("n2", c.Addresses(2).Raft)
 	c.Run(1)
 	time.Sleep(20 * time.Second)
+	synctest.Wait()
 	return c
 }
 
@@ -86,7 +87,10 @@ func TestRemovalsThatDoNotWaitForHistoryCopy(t *testing.T) {
 		{"node that is copying", "n2", func(*testcluster.Cluster) {}},
 		{"voter that is down", "n3", func(c *testcluster.Cluster) { c.Crash(2) }},
 		{"copying node is down", "n3", func(c *testcluster.Cluster) { c.Crash(1) }},
-		{"copy has stalled", "n3", func(*testcluster.Cluster) { time.Sleep(time.Minute) }},
+		{"copy has stalled", "n3", func(*testcluster.Cluster) {
+			time.Sleep(time.Minute)
+			synctest.Wait()
+		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -97,7 +97,8 @@ export class Connection {
       if (/^(ERR_SSL_|EPROTO$)/.test(code)) {
         throw new LockdError("tls", /alert/i.test(reason) ? reason + this.#rejectionHint() : reason, { cause });
       }
-      if (this.#socket.readableEnded || code === "ECONNRESET" || code === "EPIPE")
+      if (code === "ECONNRESET" || code === "EPIPE") throw new Error(reason + this.#rejectionHint(), { cause });
+      if (this.#socket.readableEnded)
         throw new Error(`the node closed the connection during the handshake${this.#rejectionHint()}`, { cause });
       throw cause;
     }
