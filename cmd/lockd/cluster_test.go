@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -20,25 +19,14 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// enableGossip configures a free gossip port. The node's seeds are the given seeds and its own
-// address.
-func enableGossip(t *testing.T, c *lockd.Config, seeds ...string) {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	c.ListenGossip, c.Join = l.Addr().String(), append(seeds, l.Addr().String())
-}
-
 // TestClusterJoin checks that a node without a cluster suggests "cluster join", and that the
 // command adds the node and is idempotent.
 func TestClusterJoin(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	startNode := func(name string, cfg *lockd.Config) string {
-		enableGossip(t, cfg)
+		cfg.ListenGossip = testcluster.ReserveLoopback(t) + ":7402"
+		cfg.Join = []string{cfg.ListenGossip}
 		cfg.Name, cfg.Memory, cfg.Logger = name, true, slog.New(slog.DiscardHandler)
 		cfg.ListenClient, cfg.ListenRaft, cfg.ListenHTTP = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 		s, err := lockd.New(*cfg)
