@@ -308,6 +308,9 @@ func TestOnlyLocalInitOfSingleNodeNeedsNoIdentity(t *testing.T) {
 			if got != step.want {
 				t.Errorf("%+v: got %d %s", step, got, body)
 			}
+			if step.path == "/cluster/init" && got == http.StatusOK {
+				n.WaitReady() // the response precedes the node's start in its cluster
+			}
 		}
 	})
 }
