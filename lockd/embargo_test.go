@@ -11,7 +11,7 @@ import (
 )
 
 // The lease may have ended after the backup, so a gate must not admit its token.
-func TestEmbargoConfirmsNoRestoredToken(t *testing.T) {
+func TestRestoredTokenIsConfirmedOnlyAfterARenewal(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		n := sim.add(staticCluster(0))
 		n.Start()
@@ -36,8 +36,15 @@ func TestEmbargoConfirmsNoRestoredToken(t *testing.T) {
 		if _, err := n.EndWait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		if check, err := gate.CheckToken(t.Context(), "job", lease.Token()); !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("after the embargo: got %+v, %v; want ErrUnavailable", check, err)
+		}
+		time.Sleep(time.Second)
+		if err := gate.Lease(lease.Ref()).Renew(t.Context(), time.Minute); err != nil {
+			t.Fatal(err)
+		}
 		if check, err := gate.CheckToken(t.Context(), "job", lease.Token()); check.Validity != client.TokenValid {
-			t.Errorf("after the embargo: got %+v, %v; want a valid token", check, err)
+			t.Errorf("after a renewal: got %+v, %v; want a valid token", check, err)
 		}
 	})
 }

@@ -221,7 +221,7 @@ func (c *cmdContext) waitForBreak(
 		reqCtx, cancel := context.WithTimeout(ctx, c.Timeout())
 		check, err := cl.CheckToken(reqCtx, name, h.Token)
 		cancel()
-		if err != nil && !command.IsEmbargo(err) { // an embargo hides only a hold that still exists
+		if err != nil && !command.IsEmbargo(err) { // that error is for a restored lease that still exists
 			return err
 		}
 		if err == nil && check.Validity != client.TokenValid {

@@ -10,7 +10,6 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
-	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
@@ -48,7 +47,7 @@ func runCheckToken(ctx context.Context, c *cmdContext) error {
 		check, err := cl.CheckToken(ctx, args[0], token)
 		if command.IsEmbargo(err) {
 			return &exit.Error{
-				Code: exit.Unavailable, Hint: diagnose.Embargo.Remedy,
+				Code: exit.Unavailable, Hint: "its holder can confirm it by renewing it, once the embargo has ended",
 				Err: errors.New("the token belongs to a restored lease, which may have ended after the backup"),
 			}
 		}

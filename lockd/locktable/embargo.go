@@ -27,6 +27,22 @@ func (c *EndEmbargo) read(r *reader) { c.Term = r.Uint64() }
 // EmbargoLeft returns the cluster time that remains until locks are granted, or zero.
 func (t *Table) EmbargoLeft() time.Duration { return max(t.embargoEnd-t.clock, 0) }
 
+// MayHaveEnded reports whether a valid token belongs to a restored lease whose end the backup may
+// lack. Only a renewal, which is possible after the embargo, shows that its holder still has it.
+func (t *Table) MayHaveEnded(name string, token uint64) bool {
+	h := t.locks[name].holder(token)
+	switch x := h.extras(); {
+	case !t.isRestored(h):
+		return false
+	case t.EmbargoLeft() > 0 || x.isKey:
+		return true
+	case h.mode != Exclusive && len(x.otherLocks) > 0:
+		return false // clients check such a token before they renew it, to learn its floor
+	default:
+		return x.expiresAt-x.ttl <= t.incarnationEnd.Clock
+	}
+}
+
 func (t *Table) endEmbargo() Reply {
 	t.embargoEnd = min(t.embargoEnd, t.clock)
 	return t.tick()

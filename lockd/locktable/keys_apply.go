@@ -275,8 +275,8 @@ func (x *holdExtra) keyRevision() keyRevision {
 	return *x.revision
 }
 
-// isRestored reports whether the key h predates a restore or recovery. The lost entries may have
-// ended it and granted a higher token, so it must not have a holder again.
+// isRestored reports whether h predates a restore or recovery. The lost entries may have ended it
+// and granted a higher token.
 func (t *Table) isRestored(h *hold) bool {
 	return h.index < t.incarnationEnd.Index
 }

@@ -19,14 +19,14 @@ func namesSize(names []string) (n int) {
 	return n
 }
 
-// checkTokens returns the state of each token. During an embargo, it confirms none: a restored hold
-// may have ended after the backup, and its lock may have had another holder since.
+// checkTokens returns the state of each token. It does not confirm a lease that may have ended after
+// a backup, because its lock may have had another holder since.
 func checkTokens(t *locktable.Table, req *wire.CheckTokens) ([]locktypes.Check, *result) {
 	checks := make([]locktypes.Check, len(req.Tokens))
 	for i, token := range req.Tokens {
 		checks[i] = t.CheckToken(token.Name, token.Token)
-		if checks[i].Validity == locktable.Valid && t.EmbargoLeft() > 0 {
-			return nil, rejection(wire.Embargo, 0, "a restored token cannot be confirmed until the embargo ends")
+		if checks[i].Validity == locktable.Valid && t.MayHaveEnded(token.Name, token.Token) {
+			return nil, rejection(wire.Embargo, 0, "a restored lease must be renewed before its token is confirmed")
 		}
 	}
 	return checks, nil
