@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/raft"
 )
 
 // WallClock returns the median wall clock of the reachable nodes. Learners and joining nodes count,
@@ -15,7 +16,11 @@ func (n *Node) WallClock(ctx context.Context) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	others := peers.OtherNodes(n.Cluster, s.Config.Voters, s.Config.Learners, n.gossipMembers())
-	median, err := peers.MedianClock(ctx, s.Config.Voters, others, n.memberInfo)
+	median, err := n.medianClock(ctx, s.Config)
 	return median.Low, err
+}
+
+func (n *Node) medianClock(ctx context.Context, c raft.Config) (peers.Median, error) {
+	others := peers.OtherNodes(n.Cluster, c.Voters, c.Learners, n.gossipMembers())
+	return peers.MedianClock(ctx, c.Voters, others, n.memberInfo)
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,11 @@ const NoWaitResult = "there is no wait to end; the cluster grants locks"
 func (n *Node) endWait(ctx context.Context, s raft.Status, cmd nodetypes.ClusterCommand) (string, error) {
 	if cmd.Node != "" || cmd.Force {
 		return "", fmt.Errorf("the %s command does not accept a node or the force option", cmd.Kind)
+	}
+	// The first tokens come from the clocks, and the slower of two could put them below the old ones.
+	median, err := n.medianClock(ctx, s.Config)
+	if err = cmp.Or(err, median.CheckTie()); err != nil {
+		return "", fmt.Errorf("cannot choose the first fencing token: %w", err)
 	}
 	remaining, err := n.Leader.EndWait(ctx, s.Term)
 	if _, ok := errors.AsType[*raft.NotLeaderError](err); ok {

@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +15,9 @@ import (
 const (
 	// maxClockSpread is the largest difference between clock readings that agree.
 	maxClockSpread = 2 * time.Second
+	// maxTie is the largest tolerated difference between two middle clocks. It is below the default
+	// session TTL, for which a replaced cluster has already been stopped.
+	maxTie = 10 * time.Second
 	// clockGrace is how long MedianClock waits for further nodes once a majority has responded.
 	clockGrace = time.Second
 )
@@ -21,6 +25,15 @@ const (
 // A Median is the middle of several wall clocks. Low and High differ only for an even number of
 // clocks, in which case they are the two middle ones.
 type Median struct{ Low, High time.Time }
+
+// CheckTie returns an error if the two middle clocks disagree, so that the time is unknown.
+func (m Median) CheckTie() error {
+	if gap := m.High.Sub(m.Low); gap > maxTie {
+		return fmt.Errorf("the clocks of the nodes differ by %v, and no majority shows which is right: "+
+			"correct them or start another node", gap.Round(time.Second))
+	}
+	return nil
+}
 
 // MedianClock returns the median wall clock of the nodes that respond, so that a minority of wrong
 // clocks has no effect on it. It fails unless a majority of the voters responds. The function info

@@ -62,6 +62,9 @@ func TestMinorityOfClocksCannotMoveTheMedian(t *testing.T) {
 			if got != want || (err != nil) != (test.low == "") || (time.Since(start) >= time.Second) != test.waits {
 				t.Errorf("%+v: got %v, %v after %v of simulated time", test, got, err, time.Since(start))
 			}
+			if err := got.CheckTie(); (err != nil) != (test.low != test.high) {
+				t.Errorf("%+v: CheckTie returned %v", test, err)
+			}
 		})
 	}
 }
