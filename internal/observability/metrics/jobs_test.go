@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -54,15 +55,18 @@ func TestJobMetrics(t *testing.T) {
 
 func TestFullJobTableFitsInScrape(t *testing.T) {
 	tier.System(t)
-	m, scrape := newTestMetrics(t)
-	jobs := make([]wire.Job, locktypes.MaxJobs+locktypes.MaxPrefixJobs)
-	for i := range jobs {
-		jobs[i].Name = strconv.Itoa(i)
-	}
-	recordAllWithJobs(t, m, jobs)
-	if got := strings.Count(scrape(), "\nlockd_job_status{lockd_lock_name="); got != len(jobs) {
-		t.Errorf("got the status of %d jobs, want %d", got, len(jobs))
-	}
+	// In simulated time, the handler's timeout cannot turn this into a test of the machine's speed.
+	synctest.Test(t, func(t *testing.T) {
+		m, scrape := newTestMetrics(t)
+		jobs := make([]wire.Job, locktypes.MaxJobs+locktypes.MaxPrefixJobs)
+		for i := range jobs {
+			jobs[i].Name = strconv.Itoa(i)
+		}
+		recordAllWithJobs(t, m, jobs)
+		if got := strings.Count(scrape(), "\nlockd_job_status{lockd_lock_name="); got != len(jobs) {
+			t.Errorf("got the status of %d jobs, want %d", got, len(jobs))
+		}
+	})
 }
 
 func TestJobRequestsHaveLabels(t *testing.T) {
