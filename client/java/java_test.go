@@ -169,10 +169,15 @@ func runJUnit(t *testing.T, jar, dir string, env, classes []string) []testCase {
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }
 	cmd.WaitDelay = 5 * time.Second
 	out, err := cmd.CombinedOutput()
+	// The summary comes first, because hundreds of lines of expected warnings precede it in out.
+	log, failures, hasFailures := strings.Cut(string(out), "\nFailures (")
+	if hasFailures {
+		t.Errorf("Failures (%s", failures)
+	}
 	if err != nil {
 		t.Errorf("java: %v", err)
 	}
-	t.Logf("%s", out)
+	t.Log(log)
 	var report struct {
 		Cases []testCase `xml:"testcase"`
 	}
