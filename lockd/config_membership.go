@@ -32,13 +32,13 @@ func (c *Config) waitsForInit() bool {
 	// The Raft port counts, because the cluster may have had other members. The HTTP port grants
 	// locks to another host only if it can authenticate that host.
 	addresses := []string{c.ListenClient, c.ListenRaft}
-	if c.ListenHTTP != Off && (c.AccessFile != "" || c.ClientTLS != nil) {
+	if c.AccessFile != "" || c.ClientTLS != nil {
 		addresses = append(addresses, c.ListenHTTP)
 	}
 	if !isWildcard(c.AdvertiseClient) { // a proxy forwards that address to the client port
 		addresses = append(addresses, c.AdvertiseClient)
 	}
-	return slices.ContainsFunc(addresses, func(a string) bool { return !netaddr.IsLoopback(netaddr.Host(a)) })
+	return slices.ContainsFunc(addresses, netaddr.IsBeyondLoopback)
 }
 
 // newFinder returns a Finder for the configured members and seeds. gossip may be nil.

@@ -17,19 +17,24 @@ import (
 const insecureAdvice = `for a new cluster, "lockd setup" creates all of this; for a running one, see docs/enable-tls.md
 to accept the risk on a trusted network, pass --insecure or set LOCKD_INSECURE=true`
 
-// isBeyondLoopback reports whether other hosts can reach a listen address. A malformed address has
-// its own error.
-func isBeyondLoopback(address string) bool {
-	return netaddr.Port(address) != "" && !netaddr.IsLoopback(netaddr.Host(address))
-}
+// A flaw is the protection that a port lacks, such as "without TLS", and its remedy. The zero value
+// means that the port is protected.
+type flaw struct{ problem, remedy string }
 
 // checkExposure returns an error if other hosts can reach an unprotected port, unless c is insecure.
 // rules is nil if the node has none.
 func (c *Config) checkExposure(rules *access.Rules) error {
-	if err := c.exposure(rules); err != nil && !c.Insecure {
-		return fmt.Errorf("%w\n%s", err, insecureAdvice)
+	if c.Insecure {
+		return nil
 	}
-	return nil
+	var report strings.Builder
+	for _, f := range c.exposedPorts(rules) {
+		fmt.Fprintf(&report, "%s: %s\n", f.problem, f.remedy)
+	}
+	if report.Len() == 0 {
+		return nil
+	}
+	return errors.New(report.String() + insecureAdvice)
 }
 
 // validateExposure is like checkExposure, but reads the access rules. An invalid file is reported
@@ -45,73 +50,75 @@ func (c *Config) validateExposure() error {
 	return c.checkExposure(file.Rules())
 }
 
-// exposure describes each port beyond loopback that lacks encryption or authentication, with its
-// remedy. It returns nil if there is none.
-func (c *Config) exposure(rules *access.Rules) error {
-	var errs []error
-	check := func(field, address, flaw string) {
-		if flaw != "" && isBeyondLoopback(address) {
-			errs = append(errs, fmt.Errorf("%s %s is open to other hosts %s", field, address, flaw))
+// exposedPorts returns a flaw for each port beyond loopback that lacks encryption or authentication.
+func (c *Config) exposedPorts(rules *access.Rules) (flaws []flaw) {
+	check := func(field, address string, find func() flaw) {
+		if !netaddr.IsBeyondLoopback(address) {
+			return
+		}
+		if f := find(); f != (flaw{}) {
+			f.problem = fmt.Sprintf("%s %s is open to other hosts %s", field, address, f.problem)
+			flaws = append(flaws, f)
 		}
 	}
-	check("ListenClient", c.ListenClient, c.clientFlaw(rules))
-	check("ListenRaft", c.ListenRaft, c.raftFlaw())
-	check("ListenGossip", c.ListenGossip, c.gossipFlaw())
+	clientFlaw := func() flaw { return c.clientFlaw(rules) }
+	check("ListenClient", c.ListenClient, clientFlaw)
+	check("ListenRaft", c.ListenRaft, c.raftFlaw)
+	check("ListenGossip", c.ListenGossip, c.gossipFlaw)
 	if rules != nil { // otherwise, see Config.admitsAnonymousHTTP
-		check("ListenHTTP", c.ListenHTTP, c.clientFlaw(rules))
+		check("ListenHTTP", c.ListenHTTP, clientFlaw)
 	}
-	return errors.Join(errs...)
+	return flaws
 }
 
-// clientFlaw describes the protection that the requests of clients lack, or returns "".
-func (c *Config) clientFlaw(rules *access.Rules) string {
+// clientFlaw returns the protection that the requests of clients lack.
+func (c *Config) clientFlaw(rules *access.Rules) flaw {
 	switch {
 	case c.ClientTLS == nil:
-		return "without TLS: " + c.certificateAdvice()
+		return flaw{"without TLS", c.certificateAdvice()}
 	case c.TLSMode.acceptsPlaintext():
 		return c.modeFlaw()
 	case c.requiresClientCertificates():
-		return ""
+		return flaw{}
 	case rules == nil && requiresCertificates(c.ClientTLS):
 		return c.modeFlaw()
 	case rules == nil:
-		return `without authentication: add --tls-client-ca ca.pem, and run "lockd tls client NAME" for each client`
+		remedy := `add --tls-client-ca ca.pem, and run "lockd tls client NAME" for each client`
+		return flaw{"without authentication", remedy}
 	}
 	for _, g := range rules.Identity(access.Anonymous).Grants() {
 		if g.Verb != access.See && g.Verb != access.Watch {
-			return fmt.Sprintf("without authentication: remove the permission %s from anonymous (%s:%d), "+
-				"or require certificates with --tls-client-ca", g.Verb, c.AccessFile, g.Line)
+			return flaw{"without authentication", fmt.Sprintf("remove the permission %s from anonymous (%s:%d), "+
+				"or require certificates with --tls-client-ca", g.Verb, c.AccessFile, g.Line)}
 		}
 	}
-	return ""
+	return flaw{}
 }
 
-// raftFlaw describes the protection that the Raft port lacks, or returns "".
-func (c *Config) raftFlaw() string {
+func (c *Config) raftFlaw() flaw {
 	switch {
 	case c.RaftTLS == nil && c.ClientTLS == nil:
-		return "without TLS: " + c.certificateAdvice()
+		return flaw{"without TLS", c.certificateAdvice()}
 	case !requiresCertificates(c.RaftTLS):
-		return "without node certificates: add --tls-ca ca.pem"
+		return flaw{"without node certificates", "add --tls-ca ca.pem"}
 	case c.acceptsPlaintextNodes():
 		return c.modeFlaw()
 	}
-	return ""
+	return flaw{}
 }
 
-// gossipFlaw describes the protection that the gossip port lacks, or returns "".
-func (c *Config) gossipFlaw() string {
+func (c *Config) gossipFlaw() flaw {
 	_, err := os.Stat(filepath.Join(c.DataDir, keyringName))
 	hasKeyring := !c.Memory && err == nil
 	if c.GossipKey != "" || hasKeyring {
-		return ""
+		return flaw{}
 	}
-	return `without a key: run "(umask 077; lockd keyring generate > gossip.key)" once, ` +
-		"and add --gossip-key-file gossip.key on every node"
+	return flaw{"without a key", `run "(umask 077; lockd keyring generate > gossip.key)" once, ` +
+		"and add --gossip-key-file gossip.key on every node"}
 }
 
-func (c *Config) modeFlaw() string {
-	return fmt.Sprintf("while TLSMode is %s: finish the transition by removing that setting", c.TLSMode)
+func (c *Config) modeFlaw() flaw {
+	return flaw{fmt.Sprintf("while TLSMode is %s", c.TLSMode), "finish the transition by removing that setting"}
 }
 
 // certificateAdvice returns the commands and flags that give the node a certificate.
@@ -135,12 +142,7 @@ func (c *Config) requiresClientCertificates() bool {
 
 // warnIfExposed logs the ports that an insecure node leaves unprotected.
 func (n *node) warnIfExposed(rules *access.Rules) {
-	err := n.config.exposure(rules)
-	if err == nil {
-		return
-	}
-	for line := range strings.Lines(err.Error()) {
-		flaw, _, _ := strings.Cut(line, ": ")
-		n.log.Warn("running with --insecure; see docs/enable-tls.md", slog.String("port", flaw))
+	for _, f := range n.config.exposedPorts(rules) {
+		n.log.Warn("running with --insecure; see docs/enable-tls.md", slog.String("port", f.problem))
 	}
 }

@@ -128,7 +128,7 @@ func (c *cluster) addLatestRelease() (chart string, latest releases.Release) {
 	return source + "/packaging/helm/lockd", latest
 }
 
-// syncFromOpenRelease applies the rendered chart over that of an open release.
+// syncFromOpenRelease applies the rendered chart over an open release.
 func syncFromOpenRelease(t *testing.T, c *cluster) {
 	old, _ := c.addLatestRelease()
 	c.run("helm template lockd " + old + " | kubectl apply -f -")

@@ -8,7 +8,7 @@ const REFUSAL =
   "or set LOCKD_INSECURE=true to allow plaintext";
 
 /**
- * Returns the loopback addresses among those of an endpoint, and throws if there is none.
+ * Returns the loopback addresses of an endpoint, and throws if there is none.
  *
  * The error is permanent only for a configured endpoint. A client that reaches the cluster through
  * a local proxy also learns the nodes' own addresses, and must outlast a restart of that proxy.

@@ -10,7 +10,7 @@ import (
 
 // creationTime returns the time from which the tokens of a new cluster start. That is this node's
 // clock, unless the other nodes outvote it. The leader can correct a slow clock later, but tokens
-// from a fast one would stay above those of a cluster that replaces this one.
+// from a fast one would stay above the tokens of a cluster that replaces this one.
 func (b *bootstrap) creationTime(ctx context.Context, p *raftPort, voters []raft.Peer) time.Time {
 	var others []raft.Peer
 	if b.gossip != nil {

@@ -11,7 +11,7 @@ import (
 
 // FindMembers searches for the other nodes of this node's cluster, and returns each with the
 // address at which it responded. It probes the same addresses as a node that has no cluster yet,
-// and those of members, which may have swapped addresses. It skips the members that are connected.
+// and the addresses of members, which may have been swapped. It skips the connected members.
 func (m *Monitor) FindMembers(ctx context.Context, members []raft.Peer) (found []raft.Peer) {
 	addresses, ambiguousSeeds := m.finder.candidates(ctx)
 	connected := map[string]bool{}

@@ -27,6 +27,10 @@ func IsLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || (err == nil && ip.IsLoopback())
 }
 
+// IsBeyondLoopback reports whether other hosts may be able to reach a host:port address. It does not
+// use DNS, and it returns false for a malformed address.
+func IsBeyondLoopback(address string) bool { return Port(address) != "" && !IsLoopback(Host(address)) }
+
 // ResolvesToLoopback reports whether host has at least one address, and only loopback addresses.
 func ResolvesToLoopback(ctx context.Context, host string) bool {
 	ips := resolve(ctx, host)

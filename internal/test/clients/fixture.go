@@ -37,7 +37,7 @@ type fixture struct {
 	// state.
 	otherClient *client.Client
 	// enterHost calls a function in the network namespace of the proxies and drivers. It is nil if
-	// they share that of the test.
+	// they share the test's namespace.
 	enterHost func(func() error) error
 }
 

@@ -90,7 +90,8 @@ func (c *Client) candidates(ctx context.Context, sources ProbeList, p Purpose) (
 		for _, address := range c.httpAddresses(probe) {
 			omitCredential := netaddr.IsLoopback(netaddr.Host(address)) && !netaddr.IsLocal(ctx, probe.Endpoint)
 			if t := findTarget(targets, address); t != nil {
-				t.omitCredential, t.tlsOnly = t.omitCredential && omitCredential, t.tlsOnly || probe.httpTLS
+				t.omitCredential = t.omitCredential && omitCredential
+				t.tlsOnly = t.tlsOnly || probe.httpTLS
 			} else {
 				t = &Target{Address: address, omitCredential: omitCredential, tlsOnly: probe.httpTLS}
 				if probe.err == nil {

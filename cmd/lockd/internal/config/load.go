@@ -29,7 +29,7 @@ type Config struct {
 	mistakes map[string]mistake
 	// intended maps the name of a setting to the items that are never mistakes.
 	intended map[string][]string
-	// environment is that of the installed node, if the settings are from its unit.
+	// environment is the installed node's environment, if the settings are from its unit.
 	environment Environment
 }
 

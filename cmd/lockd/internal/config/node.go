@@ -165,7 +165,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 // RestrictsRemoteHTTP reports whether the HTTP port is meant for other hosts, but has no access
 // rules by which it could serve them without a client certificate.
 func (c *Config) RestrictsRemoteHTTP() bool {
-	isPublished := !netaddr.IsLoopback(netaddr.Host(c.ListenHTTP)) || c.NoLoopbackTrust || len(c.HTTPPublicURLs) > 0
+	isPublished := netaddr.IsBeyondLoopback(c.ListenHTTP) || c.NoLoopbackTrust || len(c.HTTPPublicURLs) > 0
 	isOpen := c.Insecure && c.TLSClientCA == ""
 	return c.ListenHTTP != lockd.Off && isPublished && c.AccessFile == "" && !isOpen
 }

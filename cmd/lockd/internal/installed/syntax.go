@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The formats are those of systemd.syntax(7), and of EnvironmentFile in systemd.exec(5).
+// The formats are specified in systemd.syntax(7), and under EnvironmentFile in systemd.exec(5).
 
 const quoted = `"(?:\\.|[^"\\])*"|'[^']*'`
 
