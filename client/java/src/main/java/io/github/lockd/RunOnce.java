@@ -59,7 +59,7 @@ public interface RunOnce {
      * <p>With a schedule, the cluster limits the wait by default, and the call throws {@link
      * MissedException} at its end. With a minimum hold time, the default is not to wait. Such a
      * standby waits for an unresponsive cluster for this time or the {@link #timeout}, whichever is
-     * longer.
+     * longer. Once it is queued, the cluster has the client's timeout to report the outcome.
      *
      * @throws IllegalArgumentException unless the job has a schedule or {@link #retryFailed}
      */

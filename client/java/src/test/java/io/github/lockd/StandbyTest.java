@@ -76,6 +76,27 @@ class StandbyTest {
     }
 
     @Test
+    void lateResponseIsNotASkip(LockdNode node, LockdClient client) throws Exception {
+        node.hold("a");
+        Future<Boolean> ran = standBy(node, job(client).maxWait(Fixtures.SHORT).timeout(Duration.ofMillis(1)), 1);
+        client.getLock("barrier").acquire().release(); // the client has received "queued"
+        signal(node, "-STOP");
+        try {
+            Thread.sleep(Fixtures.SHORT.plusSeconds(1).toMillis());
+        } finally {
+            signal(node, "-CONT");
+        }
+        Fixtures.failure(MissedException.class, ran);
+    }
+
+    private static void signal(LockdNode node, String signal) throws Exception {
+        ProcessHandle process = ProcessHandle.current().children()
+                .filter(child -> child.info().commandLine().orElse("").endsWith("=" + node.endpoint()))
+                .findFirst().orElseThrow();
+        assertEquals(0, new ProcessBuilder("sh", "-c", "kill " + signal + " " + process.pid()).start().waitFor());
+    }
+
+    @Test
     void lateGrantIsNotASkip(LockdNode node, LockdClient client) throws Exception {
         Hold otherWork = node.hold("a");
         Future<Boolean> ran = standBy(node, job(client).maxWait(Fixtures.SHORT).timeout(Duration.ofMinutes(1)), 1);

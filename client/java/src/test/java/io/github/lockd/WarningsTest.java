@@ -2,6 +2,7 @@ package io.github.lockd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
@@ -86,12 +87,22 @@ class WarningsTest {
         });
     }
 
-    /** A false warning about the first lock would use up the rate limit. */
+    @Test
+    void briefRequestBehindAReturnedFuture(LockdClient client) throws Exception {
+        CompletableFuture<String> work = new CompletableFuture<>();
+        NamedLock lock = client.getLock("brief");
+        lock.callWithLock(hold -> work);
+        long start = System.nanoTime();
+        Fixtures.failure(NotAcquiredException.class, lock.maxWait(Duration.ofMillis(700)).acquireAsync());
+        // On a stalled machine, the wait can be long enough for a correct warning.
+        boolean wasLong = System.nanoTime() - start >= TimeUnit.SECONDS.toNanos(3);
+        assertTrue(wasLong || MESSAGES.stream().noneMatch(message -> message.contains("waits for \"brief\"")));
+        work.complete("done");
+    }
+
     @Test
     void requestBehindAReturnedFuture(LockdClient client) throws Exception {
         CompletableFuture<String> work = new CompletableFuture<>();
-        client.getLock("brief").callWithLock(hold -> work);
-        client.getLock("brief").maxWait(Duration.ofMillis(700)).acquireAsync();
         NamedLock lock = client.getLock("prolonged");
         lock.callWithLock(hold -> work);
         Future<?> next = lock.withLockAsync(CompletableFuture::completedFuture);

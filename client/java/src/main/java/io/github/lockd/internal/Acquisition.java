@@ -123,7 +123,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     @Override
     long timeLimit() {
         if (spec.isStandby) { // only the cluster's response distinguishes a skip from a miss
-            return Math.max(Clock.add(spec.maxWait, RESPONSE_ALLOWANCE), spec.timeLimit);
+            long allowance = Math.max(RESPONSE_ALLOWANCE, wasQueued ? engine.timeout : 0);
+            return Math.max(Clock.add(spec.maxWait, allowance), spec.timeLimit);
         }
         if (spec.timeLimit > 0) {
             return spec.timeLimit;
@@ -141,7 +142,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             return new UnavailableException(overloadMessage(limit));
         }
         boolean isQueued = command != null && command.hasWaited() && grant == null;
-        if (!isQueued || !engine.transport.isResponsive()) {
+        boolean isResponseOverdue = spec.isStandby && limit >= timeLimit(); // must not count as a skip
+        if (!isQueued || !engine.transport.isResponsive() || isResponseOverdue) {
             return engine.unavailable(subject.get(), limit);
         }
         return isEmbargoed ? Codes.rejection(subject.get(), Codes.EMBARGO, "") : notAcquired(Codes.TIMED_OUT, "");

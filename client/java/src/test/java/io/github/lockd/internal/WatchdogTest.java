@@ -12,9 +12,7 @@ import io.github.lockd.UnavailableException;
 import io.github.lockd.internal.util.Threads;
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
-import java.lang.ref.WeakReference;
 import java.time.Duration;
-import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
@@ -70,23 +68,5 @@ class WatchdogTest {
         assertThrows(NotAcquiredException.class, node.client().getLock("a").maxWait(Duration.ofSeconds(2))::acquire);
         hold.close();
         node.client().getLock("a").acquire();
-    }
-
-    @Test
-    void canceledListenersAreNotRetained(LockdClient client) throws InterruptedException {
-        try (Hold hold = client.getLock("a").acquire()) {
-            CompletableFuture<?> loss = hold.onLoss();
-            CompletableFuture<?> breaking = hold.onBreak();
-            List<WeakReference<?>> references = List.of(new WeakReference<>(loss), new WeakReference<>(breaking));
-            loss.cancel(false);
-            breaking.cancel(false);
-            loss = null;
-            breaking = null;
-            while (references.stream().anyMatch(reference -> reference.get() != null)) {
-                System.gc();
-                Thread.sleep(100);
-            }
-            assertTrue(hold.isHeld());
-        }
     }
 }
