@@ -26,8 +26,7 @@ var errNoCluster = errors.New("guard: Gate.Valid is nil: use guard.Gate{Valid: c
 //
 // A Gate verifies every token with the cluster, so it also rejects a stale token after a restart,
 // or if another process has served the next holder. It also rejects tokens below the highest floor
-// that it has seen, called the fence. The fence covers a response that arrives late, and an ended
-// lease that a restore of the cluster has brought back.
+// that it has seen, called the fence. The fence covers a response that arrives late.
 //
 // A Gate is safe for concurrent use.
 type Gate struct {

@@ -30,7 +30,7 @@ class Gate:
     Each resource has the name of its lock. A gate verifies every token with the cluster, so it also
     rejects a stale token after a restart, or if another process has served the next holder. It also
     rejects tokens below the highest floor that it has seen, called the fence. The fence covers a
-    response that arrives late, and an ended lease that a restore of the cluster has brought back.
+    response that arrives late.
 
     A gate is safe for concurrent use by threads and asyncio tasks.
 

@@ -20,8 +20,7 @@ type Resource<Request> = string | ((request: Request) => string);
  *
  * A gate verifies every token with the cluster, so it also rejects a stale token after a restart,
  * or if another process has served the next holder. It also rejects tokens below the highest floor
- * that it has seen, called the fence. The fence covers a response that arrives late, and an ended
- * lease that a restore of the cluster has brought back.
+ * that it has seen, called the fence. The fence covers a response that arrives late.
  */
 export class Gate {
   readonly #client: Pick<Client, "validTokens">;

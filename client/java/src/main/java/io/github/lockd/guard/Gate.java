@@ -20,8 +20,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
  *
  * <p>A gate verifies every token with the cluster, so it also rejects a stale token after a
  * restart, or if another process has served the next holder. It also rejects tokens below the
- * highest floor that it has seen, called the fence. The fence covers a response that arrives late,
- * and an ended lease that a restore of the cluster has brought back.
+ * highest floor that it has seen, called the fence. The fence covers a response that arrives late.
  *
  * <p>A gate is safe for concurrent use.
  */
