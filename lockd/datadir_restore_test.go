@@ -55,6 +55,9 @@ func checkRestore(t *testing.T, release releases.Release) {
 		}
 	}
 	checkRestoredJobs(t, got, want)
+	// A renewal counts only if it is later than the restore, and simulated time may have stood still.
+	time.Sleep(time.Millisecond)
+	synctest.Wait()
 	checkUsable(t, c, want)
 	if err := c.Close(t.Context()); err != nil {
 		t.Error(err)
