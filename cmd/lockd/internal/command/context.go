@@ -11,7 +11,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
@@ -153,10 +152,11 @@ func (c *Context) LoadSettings() (*config.Config, error) {
 
 // OwnSettings returns the node settings that are not also global flags, which clients use too.
 func OwnSettings() []config.Setting {
-	globals := globalFlags()
-	return slices.DeleteFunc(config.Settings(), func(s config.Setting) bool {
-		return cmdline.Lookup(globals, s.Name) != nil
-	})
+	var globals []string
+	for _, f := range globalFlags() {
+		globals = append(globals, f.Names()...) // once per flag, because Names runs a regular expression
+	}
+	return slices.DeleteFunc(config.Settings(), func(s config.Setting) bool { return slices.Contains(globals, s.Name) })
 }
 
 // HasNodeSettings reports whether the command line or the environment configures a node.
