@@ -55,7 +55,7 @@ func checkRestore(t *testing.T, release releases.Release) {
 		}
 	}
 	checkRestoredJobs(t, got, want)
-	// A renewal counts only if it is later than the restore, and simulated time may have stood still.
+	// Advance the simulated clock, so that the renewals have a later time than the restore.
 	time.Sleep(time.Millisecond)
 	synctest.Wait()
 	checkUsable(t, c, want)

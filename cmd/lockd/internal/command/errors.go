@@ -67,7 +67,7 @@ func IsEmbargo(err error) bool {
 // findCause returns the specific cause of a client error. If no node was available, it probes each
 // endpoint.
 func (c *Context) findCause(ctx context.Context, err error) error {
-	if clientErr, ok := errors.AsType[*client.Error](err); ok && IsEmbargo(err) {
+	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Code == codeEmbargo {
 		return diagnose.Embargo.Wrap(cmp.Or(clientErr.Name, "this"), nil)
 	}
 	if errors.Is(err, client.ErrDiskStalled) {
