@@ -20,9 +20,9 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/observability/metrics"
 	"github.com/lockd/lockd/internal/platform/netaddr"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )

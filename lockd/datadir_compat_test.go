@@ -24,12 +24,12 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // oldDirs is the directory with the test data of each release. NAME.tar.gz is a data directory,

@@ -11,9 +11,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // crashedCluster is the path, without the extension, of three nodes of release 0.2.0 that were

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // This file checks the minimum holds, keys and history that data directories contain from release

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // This file writes and checks the declared jobs, retries and pinned failures of cluster version 8.

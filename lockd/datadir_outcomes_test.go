@@ -9,8 +9,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // This file writes and checks the outcomes, job records and guarded keys that data directories

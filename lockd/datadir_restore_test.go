@@ -12,9 +12,9 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // TestOldSnapshotsRestore restores the snapshot that each release saved from its data directory.

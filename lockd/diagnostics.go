@@ -10,9 +10,9 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/storage/incarnation"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )

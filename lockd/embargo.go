@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/incarnation"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // EndWait ends the embargo, the period after a restore or recovery during which the cluster grants

@@ -13,8 +13,8 @@ import (
 	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/nodestore"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )

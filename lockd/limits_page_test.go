@@ -10,10 +10,10 @@ import (
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/docgen"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/membership"
 )
 
@@ -30,9 +30,9 @@ func (c *Config) sharedSettings() map[string]string {
 	}{
 		{"audit", true, formatPresence(c.Audit != nil)},
 		{"declared_size", mayVote, strconv.Itoa(c.DeclaredSize)},
-		{"election_timeout", true, apitypes.FormatDuration(c.ElectionTimeout)},
+		{"election_timeout", true, textvalue.FormatDuration(c.ElectionTimeout)},
 		{"gossip_profile", c.ListenGossip != Off, string(cmp.Or(c.GossipProfile, membership.Default))},
-		{"heartbeat", true, apitypes.FormatDuration(c.Heartbeat)},
+		{"heartbeat", true, textvalue.FormatDuration(c.Heartbeat)},
 		{"history_max_size", mayVote, formatBudget(c.HistoryMaxSize)},
 		{"history_retention", mayVote, formatRetention(c.HistoryRetention)},
 		{"job_prefixes", true, formatPrefixes(c.JobPrefixes)},
@@ -41,7 +41,7 @@ func (c *Config) sharedSettings() map[string]string {
 		{"no_failure_hints", mayVote, strconv.FormatBool(c.NoFailureHints)},
 		{"protect_quorum", mayVote, strconv.FormatBool(c.ProtectQuorum)},
 		{"relay", mayVote, string(cmp.Or(c.Relay, RelayAuto))},
-		{"replace_after", mayVote, apitypes.FormatDuration(c.ReplaceAfter)},
+		{"replace_after", mayVote, textvalue.FormatDuration(c.ReplaceAfter)},
 		{"tls_cert", true, formatPresence(hasTLS)},
 		{"tls_client_ca", hasTLS, formatPresence(requiresCertificates(c.ClientTLS))},
 		{"tls_mode", hasTLS, string(cmp.Or(c.TLSMode, TLSRequire))},
@@ -75,7 +75,7 @@ func formatRetention(d time.Duration) string {
 	if d == HistoryOff {
 		return Off
 	}
-	return apitypes.FormatDuration(d)
+	return textvalue.FormatDuration(d)
 }
 
 // formatPrefixes formats an unordered list. A checksum distinguishes lists that it shortens.

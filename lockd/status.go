@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )

@@ -5,9 +5,9 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/storage/incarnation"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (

@@ -3,7 +3,7 @@
 // The package has two parts:
 //
 //   - [Table] is replicated state. It holds the sessions, their end reasons, and the stored results
-//     that make retried requests idempotent. Package lockd/locktable owns the table and updates it
+//     that make retried requests idempotent. Package internal/locktable owns the table and updates it
 //     when it applies a log entry.
 //   - [Keeper] exists only on the leader. It extends a session's deadline when a keepalive arrives,
 //     and reports the sessions that have expired. Keepalives are never written to the log.

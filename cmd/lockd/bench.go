@@ -16,7 +16,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const maxBenchClients = 10_000
@@ -218,7 +219,7 @@ func (c *cmdContext) printBench(r *benchRun, clients int, elapsed time.Duration)
 	} else {
 		const format = "clients  %d\npairs    %d in %s\nrate     %.0f pairs/s\n" +
 			"latency  p50 %.2f ms, p90 %.2f ms, p99 %.2f ms, p99.9 %.2f ms, max %.2f ms\n"
-		_, err = fmt.Fprintf(c.Stdout, format, clients, pairs, apitypes.ApproxDuration(elapsed), result.Rate,
+		_, err = fmt.Fprintf(c.Stdout, format, clients, pairs, textvalue.ApproxDuration(elapsed), result.Rate,
 			result.P50, result.P90, result.P99, result.P999, result.Max)
 	}
 	if err == nil && len(r.errs) > 0 {

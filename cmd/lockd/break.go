@@ -17,9 +17,9 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func (p *program) breakCommand() *cli.Command {
@@ -98,7 +98,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 	}
 	if grace := f.Duration("grace"); grace < 0 || grace > locktable.MaxBreakGrace {
 		return c.UsageErrorf("invalid --grace %s: must be between 0s and %s",
-			apitypes.FormatDuration(grace), apitypes.FormatDuration(locktable.MaxBreakGrace))
+			textvalue.FormatDuration(grace), textvalue.FormatDuration(locktable.MaxBreakGrace))
 	}
 	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		h, err := c.holderToBreak(ctx, cl, name)
@@ -130,7 +130,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 		}
 		if h.Retained != client.EndUnknown { // the cluster ends such a hold without a grace period
 			c.Infof("%s has already %s; ended the minimum hold of %q %s early", h.Identity,
-				apitypes.DescribeRetained(h.Retained, h.Result, 0), name, apitypes.ApproxDuration(h.Left))
+				apitypes.DescribeRetained(h.Retained, h.Result, 0), name, textvalue.ApproxDuration(h.Left))
 			return nil
 		}
 		if opts.Now {
@@ -225,7 +225,7 @@ func (c *cmdContext) waitForBreak(
 			return err
 		}
 		if err == nil && check.Validity != client.TokenValid {
-			c.Infof("revoked %q from %s after %s", name, h.Identity, apitypes.ApproxDuration(time.Since(start)))
+			c.Infof("revoked %q from %s after %s", name, h.Identity, textvalue.ApproxDuration(time.Since(start)))
 			return nil
 		}
 		if h.IsKey && time.Since(start) >= grace {

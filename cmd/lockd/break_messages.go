@@ -7,7 +7,8 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // formatOperator returns an operator's self-reported name, followed by the authenticated identity
@@ -33,7 +34,7 @@ func describeBreak(b *client.BrokenError) string {
 // take, and why. The holder h was read before the break. The ttl argument is the TTL of its
 // session, or 0 if that is unknown.
 func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines []string) {
-	approx := apitypes.ApproxDuration
+	approx := textvalue.ApproxDuration
 	addf := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	if h.Broken != nil {
 		remaining := max(time.Until(h.Broken.Until), 0)
@@ -84,7 +85,7 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 
 // explainKeyBreak is the part of explainBreak that applies to a key.
 func explainKeyBreak(name string, h client.Holder) []string {
-	approx := apitypes.ApproxDuration
+	approx := textvalue.ApproxDuration
 	holder := fmt.Sprintf("%s holds %q as a %s (held for %s) and cannot be notified",
 		h.Identity, name, apitypes.KeyNoun(h), approx(h.Since))
 	if apitypes.NeverExpires(h) {

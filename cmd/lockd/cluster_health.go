@@ -12,7 +12,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -62,7 +62,7 @@ func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
 	for _, s := range h.Servers {
 		contact := "-" // time since the leader's last contact with the node
 		if s.Contact >= 0 && s.Role != "leader" {
-			contact = apitypes.ApproxDuration(time.Duration(s.Contact) * time.Millisecond)
+			contact = textvalue.ApproxDuration(time.Duration(s.Contact) * time.Millisecond)
 		}
 		if err := l.Add(s, s.Name, s.Role, healthState(s), contact, strconv.FormatUint(s.Behind, 10),
 			output.OrDash(s.Gossip)); err != nil {
@@ -95,9 +95,9 @@ func healthState(s lockd.ServerHealth) string {
 	case s.LinkError != "":
 		return "cannot forward"
 	case isHealthy:
-		return "healthy, " + apitypes.ApproxDuration(timeHealthy)
+		return "healthy, " + textvalue.ApproxDuration(timeHealthy)
 	case timeUnreachable > 0:
-		return "unreachable, " + apitypes.ApproxDuration(timeUnreachable)
+		return "unreachable, " + textvalue.ApproxDuration(timeUnreachable)
 	}
 	return "unhealthy"
 }

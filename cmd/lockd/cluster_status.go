@@ -17,7 +17,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -241,7 +241,7 @@ func (c *cmdContext) printCluster(s clusterView) error {
 			logLag = strconv.FormatUint(n.LogLag, 10)
 		}
 		if n.LastContactMillis >= 0 && n.Role != "leader" {
-			contact = apitypes.ApproxDuration(time.Duration(n.LastContactMillis) * time.Millisecond)
+			contact = textvalue.ApproxDuration(time.Duration(n.LastContactMillis) * time.Millisecond)
 		}
 		if n.Relay != "" {
 			contact += " via " + n.Relay

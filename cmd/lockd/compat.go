@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -24,9 +24,9 @@ func jsonNodeState(s lockd.ServerHealth) string {
 	timeUnreachable := time.Duration(s.Silent) * time.Millisecond
 	switch {
 	case isHealthy:
-		return "well, " + apitypes.ApproxDuration(timeHealthy)
+		return "well, " + textvalue.ApproxDuration(timeHealthy)
 	case timeUnreachable > 0:
-		return "silent, " + apitypes.ApproxDuration(timeUnreachable)
+		return "silent, " + textvalue.ApproxDuration(timeUnreachable)
 	}
 	return "unwell"
 }

@@ -10,7 +10,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // A latestRun is one lock in the output of "lockd history --latest".
@@ -99,7 +99,7 @@ func writeLatestTable(w io.Writer, width int, q *client.HistoryQuery, h *client.
 func (run *latestRun) cells() []string {
 	outcome, exitCode, started, worked, now, holder := "-", "-", "-", "-", "-", "-"
 	if !run.started.IsZero() {
-		outcome, started = "summarized", apitypes.ApproxDuration(max(time.Since(run.started), 0))+" ago"
+		outcome, started = "summarized", textvalue.ApproxDuration(max(time.Since(run.started), 0))+" ago"
 	}
 	if r := run.last; r != nil {
 		outcome = r.Result.Outcome.String()
@@ -116,7 +116,7 @@ func (run *latestRun) cells() []string {
 		}
 	}
 	if r := run.running; r != nil {
-		now = "running " + apitypes.ApproxDuration(time.Since(r.Began))
+		now = "running " + textvalue.ApproxDuration(time.Since(r.Began))
 		holder = formatClient(r.Person, r.Origin)
 	}
 	return []string{run.name, outcome, exitCode, started, worked, now, holder}

@@ -9,7 +9,8 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // notRecorded is the cell for a figure that the history does not have.
@@ -74,7 +75,7 @@ func newSummaryRow(s client.HistorySummary, noun string, verbose bool) historyRo
 	}
 	if verbose {
 		row.details = []string{fmt.Sprintf("%s in total, longest %s",
-			apitypes.ApproxDuration(s.Total), apitypes.ApproxDuration(s.Longest))}
+			textvalue.ApproxDuration(s.Total), textvalue.ApproxDuration(s.Longest))}
 	}
 	return row
 }
@@ -83,7 +84,7 @@ func newSummaryRow(s client.HistorySummary, noun string, verbose bool) historyRo
 func describeSummaryWaits(s client.HistorySummary) (details []string) {
 	if s.Waited >= minWait {
 		details = append(details, fmt.Sprintf("waited %s in total, at most %s each",
-			apitypes.ApproxDuration(s.Waited), apitypes.ApproxDuration(s.LongestWait)))
+			textvalue.ApproxDuration(s.Waited), textvalue.ApproxDuration(s.LongestWait)))
 	}
 	if !s.WaitKnown {
 		details = append(details, "not all waits were recorded")
@@ -189,13 +190,13 @@ func workFacts(r *client.HoldRecord) (facts []string) {
 	case r.Retained && !ok:
 		duration = "work time not recorded"
 	case r.Retained && apitypes.IsEndOfWorkUnknown(r):
-		duration = "worked at most " + apitypes.ApproxDuration(worked)
+		duration = "worked at most " + textvalue.ApproxDuration(worked)
 	case r.Retained:
-		duration = "worked " + apitypes.ApproxDuration(worked)
+		duration = "worked " + textvalue.ApproxDuration(worked)
 	case ok:
-		duration = "held " + apitypes.ApproxDuration(worked)
+		duration = "held " + textvalue.ApproxDuration(worked)
 	default:
-		duration = "still held after " + apitypes.ApproxDuration(time.Since(r.Began))
+		duration = "still held after " + textvalue.ApproxDuration(time.Since(r.Began))
 	}
 	if r.BeganEstimated && r.Retained {
 		duration += " (the grant was not recorded)"
@@ -215,7 +216,7 @@ func workFacts(r *client.HoldRecord) (facts []string) {
 
 // describeFreeIn states when a current, retained hold ends.
 func describeFreeIn(r *client.HoldRecord) string {
-	return "free in " + apitypes.ApproxDuration(max(time.Until(r.FreeAt), 0))
+	return "free in " + textvalue.ApproxDuration(max(time.Until(r.FreeAt), 0))
 }
 
 // workedCell returns the duration of the work under a hold, or "" if the work has not ended.
@@ -226,9 +227,9 @@ func workedCell(r *client.HoldRecord) string {
 	case !ok, r.How == client.EndForgotten, r.BeganEstimated && !r.Retained:
 		return notRecorded
 	case apitypes.IsEndOfWorkUnknown(r):
-		return "<" + apitypes.ApproxDuration(worked)
+		return "<" + textvalue.ApproxDuration(worked)
 	default:
-		return apitypes.ApproxDuration(worked)
+		return textvalue.ApproxDuration(worked)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 // timeSpan is the interval that a time on the command line stands for. For example, "02:00" stands

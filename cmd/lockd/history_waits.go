@@ -11,7 +11,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const (
@@ -55,9 +56,9 @@ func (w pastWait) String() string {
 	case !w.isKnown:
 		return "wait not recorded"
 	case w.isStandby:
-		return "standby for " + apitypes.ApproxDuration(w.duration())
+		return "standby for " + textvalue.ApproxDuration(w.duration())
 	}
-	return "waited " + apitypes.ApproxDuration(w.duration())
+	return "waited " + textvalue.ApproxDuration(w.duration())
 }
 
 // cell returns the value of the column WAITED.
@@ -68,7 +69,7 @@ func (w pastWait) cell() string {
 	case w.isStandby && w.duration() >= minWait:
 		return "standby"
 	}
-	return apitypes.ApproxDuration(w.duration())
+	return textvalue.ApproxDuration(w.duration())
 }
 
 // A blocker is a client that held a lock during a part of a wait.
@@ -139,13 +140,13 @@ func describeBlockers(q *client.HistoryQuery, h *client.History, w pastWait) str
 	blockers, rest := findBlockers(h, w)
 	var causes []string
 	for _, b := range blockers[:min(len(blockers), maxListedBlockers)] {
-		causes = append(causes, fmt.Sprintf("%s (%s)", b.client, apitypes.ApproxDuration(b.total)))
+		causes = append(causes, fmt.Sprintf("%s (%s)", b.client, textvalue.ApproxDuration(b.total)))
 	}
 	if more := len(blockers) - maxListedBlockers; more > 0 {
 		causes = append(causes, output.Plural(more, "more client", "more clients"))
 	}
 	if isSignificant(rest, w) || len(blockers) == 0 {
-		cause := fmt.Sprintf("%s (%s)", describeRest(q, h, w), apitypes.ApproxDuration(rest))
+		cause := fmt.Sprintf("%s (%s)", describeRest(q, h, w), textvalue.ApproxDuration(rest))
 		if len(blockers) > 0 && rest <= blockers[0].total {
 			causes = append(causes, cause)
 		} else {
@@ -211,7 +212,7 @@ func describeLongestWait(
 	}
 	if name != "" {
 		lines = append(lines, fmt.Sprintf("longest summarized wait: %s for %q; summaries do not record clients",
-			apitypes.ApproxDuration(longest), name))
+			textvalue.ApproxDuration(longest), name))
 	}
 	hasUnknownWait := slices.ContainsFunc(h.Holds, func(r client.HoldRecord) bool { return !r.WaitKnown }) ||
 		slices.ContainsFunc(h.Summaries, func(s client.HistorySummary) bool { return !s.WaitKnown })

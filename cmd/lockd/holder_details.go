@@ -9,7 +9,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // detailIndent is the column at which the values of a detailBlock start.
@@ -76,9 +77,9 @@ func formatHolderDetails(h client.Holder, width int) string {
 		b.add("message", strconv.Quote(h.Result.Message))
 	}
 	if apitypes.IsWorkedUpperBound(h) {
-		b.add("worked", "at most "+apitypes.ApproxDuration(h.Worked))
+		b.add("worked", "at most "+textvalue.ApproxDuration(h.Worked))
 	} else if h.Worked > 0 {
-		b.add("worked", apitypes.ApproxDuration(h.Worked))
+		b.add("worked", textvalue.ApproxDuration(h.Worked))
 	}
 	if h.Origin.Candidate && h.Ended == client.EndUnknown && h.Retained == client.EndUnknown {
 		b.add("election", "leader")
@@ -117,7 +118,7 @@ func formatWaiterDetails(w client.Waiter, position, width int) string {
 func formatPendingBreak(b *client.BrokenError) string {
 	text := "grace period has ended"
 	if left := time.Until(b.Until); left > 0 {
-		text = "grace period ends in " + apitypes.ApproxDuration(left)
+		text = "grace period ends in " + textvalue.ApproxDuration(left)
 	}
 	if b.By != "" {
 		text += "; by " + b.By

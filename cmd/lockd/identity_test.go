@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/test/tier"
 )
 

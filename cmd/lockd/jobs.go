@@ -17,7 +17,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const jobsHelp = `Lists the jobs that you may see. A lock becomes a job when it is requested with
@@ -145,7 +146,7 @@ func (c *cmdContext) printJobTable(table client.JobTable) error {
 // formatEvery returns the cell for the schedule or the interval of a job.
 func formatEvery(job client.Job) string {
 	if job.Schedule == "" && job.Interval != 0 {
-		return apitypes.FormatDuration(job.Interval)
+		return textvalue.FormatDuration(job.Interval)
 	}
 	return output.OrDash(job.Schedule)
 }
@@ -154,7 +155,7 @@ func formatEvery(job client.Job) string {
 func (c *cmdContext) runCells(job client.Job, now time.Time, isNarrow bool) []string {
 	holder, ended, host, result := "-", "-", "-", "-"
 	if run := job.Running; run != nil {
-		holder = formatClient(run.Holder, run.Origin) + " for " + apitypes.ApproxDuration(run.Duration)
+		holder = formatClient(run.Holder, run.Origin) + " for " + textvalue.ApproxDuration(run.Duration)
 	}
 	if run := job.Last; run != nil {
 		ended, result = formatAgo(run.Ended, now), c.describeRunResult(run.Result, job.Status)
@@ -178,7 +179,7 @@ func formatAgo(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
-	return apitypes.ApproxDuration(max(now.Sub(t), 0).Round(time.Second)) + " ago"
+	return textvalue.ApproxDuration(max(now.Sub(t), 0).Round(time.Second)) + " ago"
 }
 
 // describeRunResult returns the cell for the result of a run. A terminal truncates long cells, so

@@ -12,7 +12,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 func (p *program) leaderCommand() *cli.Command {
@@ -63,7 +64,7 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 		if c.JSON {
 			return c.PrintJSON(newLeaderView(l))
 		}
-		c.Verbosef("%s has been the leader for %s, token %d", l.Identity, apitypes.ApproxDuration(l.Since), l.Token)
+		c.Verbosef("%s has been the leader for %s, token %d", l.Identity, textvalue.ApproxDuration(l.Since), l.Token)
 		_, err = fmt.Fprintln(c.Stdout, cmp.Or(output.FormatValue(l.Value), output.Sanitize(l.Identity)))
 		return err
 	})

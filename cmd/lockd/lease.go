@@ -12,7 +12,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const leaseHelp = `A lease holds a lock for a fixed time and needs no running process. Acquiring a
@@ -137,7 +138,7 @@ func runLeaseRenew(ctx context.Context, c *cmdContext) error {
 		}
 		if b := l.Broken(); b != nil {
 			c.Warn(fmt.Sprintf("the lease on %q is being broken %s; release it within %s",
-				l.Ref().Name, describeBreak(b), apitypes.ApproxDuration(max(time.Until(b.Until), 0))))
+				l.Ref().Name, describeBreak(b), textvalue.ApproxDuration(max(time.Until(b.Until), 0))))
 		}
 		return l, nil
 	})
@@ -172,7 +173,7 @@ func runLeaseRelease(ctx context.Context, c *cmdContext) error {
 		}
 		delay := ""
 		if after > 0 {
-			delay = fmt.Sprintf("; the lock stays unavailable for up to %s", apitypes.FormatDuration(after))
+			delay = fmt.Sprintf("; the lock stays unavailable for up to %s", textvalue.FormatDuration(after))
 		}
 		c.Infof("released the lease on %q%s", ref.Name, delay)
 		return nil

@@ -12,7 +12,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const (
@@ -213,7 +214,7 @@ func (c *cmdContext) holderCells(s client.Summary) (age, status, holder string) 
 	if s.Breaking {
 		status += ",breaking"
 	}
-	return apitypes.ApproxDuration(s.HeldFor), status, output.OrDash(s.Holder.Identity)
+	return textvalue.ApproxDuration(s.HeldFor), status, output.OrDash(s.Holder.Identity)
 }
 
 // retainedStatus returns the STATUS of a hold that remains only for its minimum hold time. Like
@@ -228,7 +229,7 @@ func (c *cmdContext) retainedStatus(s client.Summary) string {
 		status += "," + s.Result.Outcome.String()
 	}
 	if left := s.Liveness.ExpiresIn; left > 0 {
-		status += ",free-in-" + apitypes.ApproxDuration(left)
+		status += ",free-in-" + textvalue.ApproxDuration(left)
 	}
 	return status
 }

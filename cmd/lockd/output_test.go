@@ -13,7 +13,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 func captureOutput(asJSON bool, f func(*cmdContext) error) (string, error) {
@@ -40,7 +40,7 @@ func TestDurationFormat(t *testing.T) {
 		"1h30m": 90 * time.Minute,
 		"2h":    2 * time.Hour, "3d4h": 76*time.Hour + 59*time.Minute,
 	} {
-		if got := apitypes.ApproxDuration(d); got != want {
+		if got := textvalue.ApproxDuration(d); got != want {
 			t.Errorf("formatting %v: got %q, want %q", d, got, want)
 		}
 	}

@@ -15,7 +15,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 func (p *program) sessionCommand() *cli.Command {
@@ -77,7 +78,7 @@ func runSessionList(ctx context.Context, c *cmdContext) error {
 			if narrow {
 				return l.Add(apitypes.NewSession(s), s.ID.String(), s.Identity, status, program)
 			}
-			return l.Add(apitypes.NewSession(s), s.ID.String(), s.Identity, apitypes.ApproxDuration(s.TTL),
+			return l.Add(apitypes.NewSession(s), s.ID.String(), s.Identity, textvalue.ApproxDuration(s.TTL),
 				strconv.FormatUint(s.Index, 10), status, output.OrDash(s.Origin.Account), program)
 		})
 		if err != nil {
@@ -126,10 +127,10 @@ func formatSession(s client.SessionInfo) string {
 	line("client", s.Identity)
 	line("host", s.Host)
 	line("pid", strconv.Itoa(s.PID))
-	line("ttl", apitypes.ApproxDuration(s.TTL))
+	line("ttl", textvalue.ApproxDuration(s.TTL))
 	line("opened", fmt.Sprintf("at index %d", s.Index))
 	if s.Grace > 0 {
-		line("grace", apitypes.ApproxDuration(s.Grace)+" after a disconnect")
+		line("grace", textvalue.ApproxDuration(s.Grace)+" after a disconnect")
 	}
 	line("status", apitypes.DescribeLiveness(s.Liveness))
 	optional("program", s.Origin.Program)
@@ -144,11 +145,11 @@ func formatSession(s client.SessionInfo) string {
 	}
 	for _, h := range s.Locks.Holds {
 		line("holds", fmt.Sprintf("%s for %s (%s, token %d)",
-			apitypes.QuoteList(h.Names), apitypes.ApproxDuration(h.Age), h.Mode, h.Token))
+			apitypes.QuoteList(h.Names), textvalue.ApproxDuration(h.Age), h.Mode, h.Token))
 	}
 	for _, w := range s.Locks.Waits {
 		line("waits", fmt.Sprintf("%s for %s (%s)",
-			apitypes.QuoteList(w.Names), apitypes.ApproxDuration(w.Age), w.Mode))
+			apitypes.QuoteList(w.Names), textvalue.ApproxDuration(w.Age), w.Mode))
 	}
 	if s.Locks.More {
 		line("more", "only the oldest holds and waits are shown; use lockd ls --holder")

@@ -13,7 +13,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // maxListed is the maximum number of holders, and of waiters, to request for one lock.
@@ -75,7 +76,7 @@ func (c *cmdContext) printLock(info client.LockInfo) error {
 		l := c.NewList("holder", "MODE", "TOKEN", "HELD", "ends", "value")
 		for _, h := range info.Holders {
 			if err := l.Add(nil, h.Identity, h.Mode.String(), strconv.FormatUint(h.Token, 10),
-				apitypes.ApproxDuration(h.Since), formatHoldEnd(h), formatHoldValue(h)); err != nil {
+				textvalue.ApproxDuration(h.Since), formatHoldEnd(h), formatHoldValue(h)); err != nil {
 				return err
 			}
 		}
@@ -105,7 +106,7 @@ func (c *cmdContext) printWaiters(waiters []client.Waiter) error {
 	}
 	l := c.NewList("#", "waiter", "MODE", "WAITED", "TIMEOUT", "PRIORITY", "LIVENESS")
 	for n, w := range waiters {
-		if err := l.Add(nil, strconv.Itoa(n+1), w.Identity, w.Mode.String(), apitypes.ApproxDuration(w.Since),
+		if err := l.Add(nil, strconv.Itoa(n+1), w.Identity, w.Mode.String(), textvalue.ApproxDuration(w.Since),
 			formatRemaining(w.Left, "never"), strconv.Itoa(w.Priority), w.Liveness.State.String()); err != nil {
 			return err
 		}
@@ -131,15 +132,15 @@ func formatHoldEnd(h client.Holder) string {
 	}
 	switch {
 	case h.Ended != client.EndUnknown:
-		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, apitypes.ApproxDuration(h.Left))
+		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, textvalue.ApproxDuration(h.Left))
 	case h.Retained != client.EndUnknown:
 		return apitypes.DescribeRetained(h.Retained, client.Result{}, h.Left)
 	case apitypes.NeverExpires(h):
 		return key + ", no expiry"
 	case h.IsKey:
-		return key + ", in " + apitypes.ApproxDuration(h.Left)
+		return key + ", in " + textvalue.ApproxDuration(h.Left)
 	case h.Lease != client.LeaseID{}:
-		return "lease, in " + apitypes.ApproxDuration(h.Left)
+		return "lease, in " + textvalue.ApproxDuration(h.Left)
 	default:
 		return "with its session"
 	}
@@ -149,5 +150,5 @@ func formatRemaining(d time.Duration, ifZero string) string {
 	if d == 0 {
 		return ifZero
 	}
-	return "in " + apitypes.ApproxDuration(d)
+	return "in " + textvalue.ApproxDuration(d)
 }

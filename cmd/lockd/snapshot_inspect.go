@@ -11,7 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -101,7 +102,7 @@ func runSnapshotInspect(_ context.Context, c *cmdContext) error {
 		{"sessions", strconv.Itoa(info.Sessions)},
 		{"longest TTL", formatOptionalDuration(info.LongestTTL)},
 		{"newest token", strconv.FormatUint(info.Token, 10)},
-		{"cluster time", apitypes.ApproxDuration(info.Clock)},
+		{"cluster time", textvalue.ApproxDuration(info.Clock)},
 		{"incarnation", hex.EncodeToString(info.Incarnation[:])},
 		{"embargo", formatOptionalDuration(info.RemainingEmbargo)},
 	} {
@@ -126,7 +127,7 @@ func formatOptionalDuration(d time.Duration) string {
 	if d == 0 {
 		return "none"
 	}
-	return apitypes.ApproxDuration(d)
+	return textvalue.ApproxDuration(d)
 }
 
 func formatSaveTime(info lockd.SnapshotInfo) string {

@@ -14,11 +14,12 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/grouprestore"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/platform/host"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func restoreCommand(p *program) *cli.Command {
@@ -109,8 +110,8 @@ func (c *cmdContext) parseEmbargo(noWait bool) (duration time.Duration, disabled
 // under an embargo, oldEmbargo is the time that remained of it. longestTTL is the longest TTL in
 // the restored data.
 func (c *cmdContext) printEmbargo(embargo, oldEmbargo, longestTTL time.Duration) {
-	length := apitypes.ApproxDuration(embargo)
-	ttl := apitypes.FormatDuration((longestTTL + time.Second - 1).Truncate(time.Second)) // rounded up
+	length := textvalue.ApproxDuration(embargo)
+	ttl := textvalue.FormatDuration((longestTTL + time.Second - 1).Truncate(time.Second)) // rounded up
 	switch {
 	case embargo >= locktable.MaxLeaseTTL:
 		c.Infof(`the new cluster will grant no locks until you run "lockd cluster end-wait", or for %v`, length)
@@ -132,7 +133,7 @@ func (c *cmdContext) printEmbargo(embargo, oldEmbargo, longestTTL time.Duration)
 	}
 	if embargo < oldEmbargo {
 		c.Infof("warning: this shortens the embargo from an earlier restore or recovery, which had %v left",
-			apitypes.ApproxDuration(oldEmbargo))
+			textvalue.ApproxDuration(oldEmbargo))
 	}
 }
 

@@ -19,7 +19,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
 	"github.com/lockd/lockd/internal/frontend/admin"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/lockd"
 )
@@ -171,7 +172,7 @@ func (c *cmdContext) printSaveResult(result saveResult, elapsed time.Duration) e
 		return c.PrintJSON(result)
 	}
 	c.Infof("saved %s from %s: index %d, %s in %s",
-		result.File, c.admin.Target, result.Index, output.FormatBytes(result.Bytes), apitypes.ApproxDuration(elapsed))
+		result.File, c.admin.Target, result.Index, output.FormatBytes(result.Bytes), textvalue.ApproxDuration(elapsed))
 	for _, path := range result.Removed {
 		c.Infof("removed %s", path)
 	}

@@ -12,8 +12,9 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/sleep"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const (
@@ -132,7 +133,7 @@ func (c *cmdContext) describeTopHolders(ctx context.Context, cl *client.Client, 
 		h := info.Holders[0]
 		holders[i] = apitypes.DescribeHolderLiveness(h)
 		if c.isNarrowTerminal() && h.Result.Outcome != client.OutcomeUnknown {
-			holders[i] = fmt.Sprintf("%s, free in %s", h.Result.Outcome, apitypes.ApproxDuration(h.Left))
+			holders[i] = fmt.Sprintf("%s, free in %s", h.Result.Outcome, textvalue.ApproxDuration(h.Left))
 		}
 	}
 	return holders
@@ -140,7 +141,7 @@ func (c *cmdContext) describeTopHolders(ctx context.Context, cl *client.Client, 
 
 // formatTop formats the report as a table of at most width columns.
 func formatTop(t client.Top, holders []string, width int) string {
-	window := apitypes.ApproxDuration(t.Window.Round(time.Second))
+	window := textvalue.ApproxDuration(t.Window.Round(time.Second))
 	if len(t.Locks) == 0 {
 		return "no lock contention in the last " + window + "\n"
 	}
@@ -150,10 +151,10 @@ func formatTop(t client.Top, holders []string, width int) string {
 	for i, l := range t.Locks {
 		tbl.Rows = append(tbl.Rows, []string{
 			l.Name,
-			apitypes.ApproxDuration(l.Waited),
+			textvalue.ApproxDuration(l.Waited),
 			strconv.Itoa(l.Waiting),
 			strconv.Itoa(l.Granted),
-			apitypes.ApproxDuration(l.Longest),
+			textvalue.ApproxDuration(l.Longest),
 			output.OrDash(holders[i]),
 		})
 	}

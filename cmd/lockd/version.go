@@ -10,9 +10,9 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/buildinfo"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/nodestore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func (p *program) versionCommand() *cli.Command {

@@ -21,8 +21,9 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/proctree"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const watchHelp = `Prints one line per event: a lock is granted or released, a client starts or
@@ -176,7 +177,7 @@ func (c *cmdContext) printEvent(ctx context.Context, e client.Event, finder *ret
 // If e concerns the hold of a finished job, retained is its record, and otherwise nil.
 func formatEvent(e client.Event, retained *client.HoldRecord) string {
 	name := cmp.Or(formatClient(e.Person, e.Origin), "unknown client")
-	elapsed := apitypes.ApproxDuration(max(e.At.Sub(e.Since), 0))
+	elapsed := textvalue.ApproxDuration(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", name, e.Token)
 	if e.Mode != client.ModeExclusive {
 		hold += ", " + e.Mode.String()

@@ -15,7 +15,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
@@ -182,7 +182,7 @@ func formatBlockers(e client.Explanation, job jobRow, width int) string {
 	for _, h := range holders {
 		details := detailBlock{width: width}
 		if h.Retained == client.EndUnknown {
-			details.add("held for", apitypes.ApproxDuration(h.Since))
+			details.add("held for", textvalue.ApproxDuration(h.Since))
 			details.add("history", formatTypicalHold(e, h))
 		}
 		advice, command := advise(e, job, h)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
@@ -88,7 +88,7 @@ func blocksOwnSession(l client.LockInfo, h client.Holder) bool {
 // advise interprets the condition of a holder. It returns the diagnosis with the next step, and the
 // command for that step if there is one.
 func advise(e client.Explanation, job jobRow, h client.Holder) (advice, command string) {
-	expiresIn := apitypes.ApproxDuration(h.Liveness.ExpiresIn)
+	expiresIn := textvalue.ApproxDuration(h.Liveness.ExpiresIn)
 	breakCommand := func(flags string) string {
 		return formatCommand("break", e.Lock.Name, fmt.Sprintf("--token %d %s", h.Token, flags))
 	}
@@ -120,7 +120,7 @@ func advise(e client.Explanation, job jobRow, h client.Holder) (advice, command 
 			"The hold ends in " + expiresIn + " unless the holder recovers.", ""
 	case holderIdleLease:
 		return "The holder is a lease that has not been renewed for " +
-				apitypes.ApproxDuration(h.Liveness.KeepAliveAge) + ". A lease outlives the process that acquired it, " +
+				textvalue.ApproxDuration(h.Liveness.KeepAliveAge) + ". A lease outlives the process that acquired it, " +
 				"so it may have been forgotten. It expires in " + expiresIn + ". " +
 				"If you have verified that its owner has finished, free the lock now:",
 			breakCommand("--now --reason 'stale lease'")
@@ -157,7 +157,7 @@ func advise(e client.Explanation, job jobRow, h client.Holder) (advice, command 
 		}
 		return "The job is no longer running. It requested a minimum hold time (--at-least) or a delayed release " +
 			"(--after), so that it does not run again too soon. No action is needed: the hold ends in " +
-			apitypes.ApproxDuration(h.Left) + ".", ""
+			textvalue.ApproxDuration(h.Left) + ".", ""
 	case holderEnded:
 	}
 	return "The hold has ended. No action is needed: the lock is available after the lock-delay.", ""
@@ -170,7 +170,7 @@ func adviseOnUnfinishedRun(outcome client.Outcome, left time.Duration) string {
 		ending = "was interrupted"
 	}
 	return "The last run " + ending + ", but its minimum hold time (--at-least) or delayed release (--after) " +
-		"keeps the lock for another " + apitypes.ApproxDuration(left) + ". If you add --retry-failed to " +
+		"keeps the lock for another " + textvalue.ApproxDuration(left) + ". If you add --retry-failed to " +
 		"lockd lock, the minimum hold time applies only after a success. To rerun the job now, verify that " +
 		"its processes have exited, and free the lock:"
 }
@@ -179,7 +179,7 @@ func adviseOnUnfinishedRun(outcome client.Outcome, left time.Duration) string {
 // rare, so the holder may have failed since the last one.
 func describeAlive(h client.Holder) string {
 	if age := h.Liveness.KeepAliveAge; age > maxRecentKeepAlive {
-		return "The holder was last alive " + apitypes.ApproxDuration(age) + " ago (its last keepalive)"
+		return "The holder was last alive " + textvalue.ApproxDuration(age) + " ago (its last keepalive)"
 	}
 	return "The holder is alive"
 }
@@ -191,7 +191,7 @@ func formatTypicalHold(e client.Explanation, h client.Holder) string {
 		return ""
 	}
 	text := fmt.Sprintf("usually held for %s (median of %d)",
-		apitypes.ApproxDuration(e.TypicalHold), e.TypicalHoldSamples)
+		textvalue.ApproxDuration(e.TypicalHold), e.TypicalHoldSamples)
 	if apitypes.UnusuallyLong(e, h) {
 		text += fmt.Sprintf("; this hold is %d times longer", int64(h.Since/e.TypicalHold))
 	}

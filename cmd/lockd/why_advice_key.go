@@ -2,7 +2,8 @@ package main
 
 import (
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // adviseOnKey is like advise, for a key. It returns the flags of the suggested break, or "".
@@ -14,7 +15,7 @@ func adviseOnKey(e client.Explanation, job jobRow, h client.Holder) (advice, bre
 		ifFinished = "If you have verified that the client has finished, free the lock now:"
 		breakNow   = "--now --reason 'client gone'"
 	)
-	holder, expiresIn := "The holder is a "+apitypes.KeyNoun(h), apitypes.ApproxDuration(h.Left)
+	holder, expiresIn := "The holder is a "+apitypes.KeyNoun(h), textvalue.ApproxDuration(h.Left)
 	isKubernetes := h.Origin.Program == apitypes.KubernetesProgram
 	// A client that renews its key does so before half of the TTL has passed.
 	isRenewing := h.Liveness.KeepAliveAge <= h.Liveness.ExpiresIn && (isKubernetes || !apitypes.NeverRenewed(h))

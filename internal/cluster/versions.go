@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/platform/sleep"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 

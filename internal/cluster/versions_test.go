@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/raft"
 )
 

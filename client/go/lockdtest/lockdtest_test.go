@@ -12,11 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/client/go/cron"
 	"github.com/lockd/lockd/client/go/lockdtest"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/test/tier"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // onBothClocks runs test in real time and in a bubble.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/storage/nodestore"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )

@@ -3,7 +3,7 @@ package peers
 import (
 	"fmt"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // CheckVersion returns an error if the node does not support the given cluster version, or is

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 // lockResponse describes a lock and explains why a new request for it would have to wait.

@@ -10,7 +10,7 @@ import (
 	"unicode"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 func TestGetLockReportsHolderDetails(t *testing.T) {

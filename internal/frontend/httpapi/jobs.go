@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 // listJobs returns the jobs that the caller may see. Without a limit, only the table's capacity

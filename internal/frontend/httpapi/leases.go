@@ -6,7 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 // leaseURL returns the URL of a lease, relative to the base URL of the API. A proxy may change or

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/frontend/httpinput"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // problem is an error response in the format of RFC 9457.

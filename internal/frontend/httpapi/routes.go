@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/frontend/httpinput"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // route maps a method and a path to a handler. A name in braces matches any single path segment.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 // listSessions lists the active sessions, oldest first.

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // principal holds a client's credentials, and its identity under this node's access rules.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // BenchmarkAccessRules measures the cost of access checks and quotas for one Acquire and Release.

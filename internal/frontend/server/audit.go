@@ -3,9 +3,9 @@ package server
 import (
 	"slices"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // AuditRecord describes a change that a client requested, or a request that the access rules

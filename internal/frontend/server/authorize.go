@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // authorize checks a command against the access rules and prepares its audit record, which is nil

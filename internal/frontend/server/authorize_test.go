@@ -12,10 +12,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // newRestrictedCluster returns a two-node cluster. The identity "a" may hold and break all locks,

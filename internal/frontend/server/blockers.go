@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"github.com/lockd/lockd/internal/frontend/server/overload"
 	"github.com/lockd/lockd/internal/frontend/server/quota"
 	"github.com/lockd/lockd/internal/frontend/server/watch"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // client is the server's side of a client connection. The comments refer to the goroutine that runs

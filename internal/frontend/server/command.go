@@ -10,9 +10,9 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
 	"github.com/lockd/lockd/internal/frontend/server/overload"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/leader"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 

@@ -1,8 +1,8 @@
 package server
 
 import (
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 

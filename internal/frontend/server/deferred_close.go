@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )

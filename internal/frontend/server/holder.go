@@ -1,9 +1,9 @@
 package server
 
 import (
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // namesHolder reports whether an outcome with the code names a conflicting holder. That needs no

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/schedule"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // jobHealth is the part of a job's row that depends on the time. Its times are Unix times in

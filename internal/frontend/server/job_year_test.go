@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/test/seeds"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // TestYearOfJobs runs one crontab on five hosts for a simulated year.

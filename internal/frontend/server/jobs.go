@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/page"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // Jobs returns this node's copy of the job table, sorted by name. It bypasses the access rules.

@@ -3,9 +3,9 @@ package server
 import (
 	"slices"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/lockd/nodetypes"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // maxClockSampleAge is the age of the latest sample above which a query requests a new one.

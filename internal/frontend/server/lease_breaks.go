@@ -1,9 +1,9 @@
 package server
 
 import (
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // This file notifies the holder of a lease of a break at its next renewal, because such a holder is

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/page"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // These limits bound the work of one List request, because no log entry can be applied while the

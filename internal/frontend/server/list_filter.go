@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // Costs of filtering, in the unit of maxPageCost.

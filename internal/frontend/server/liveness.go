@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // leaseLiveness returns the liveness of a hold without a session at the given cluster time. For a

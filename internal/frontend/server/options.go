@@ -11,11 +11,11 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )

@@ -9,8 +9,8 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/frontend/server/page"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // peer is a connection from another node that considers this node the leader.

@@ -3,8 +3,8 @@ package server
 import (
 	"testing"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // zeroRequests returns a zero value of every request that the wire package can decode.

@@ -1,8 +1,8 @@
 package server
 
 import (
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // This file ensures that a client learns that an operator broke one of its holds before its next

@@ -14,9 +14,9 @@ import (
 	"github.com/lockd/lockd/internal/frontend/server/overload"
 	"github.com/lockd/lockd/internal/frontend/server/quota"
 	"github.com/lockd/lockd/internal/frontend/server/watch"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 

@@ -2,8 +2,8 @@ package server
 
 import (
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // isOutdated reports whether this node's state is below [locktable.MinVersion]. Such a state is

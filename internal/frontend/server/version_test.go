@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func TestOutdatedStateServesOnlyStatus(t *testing.T) {

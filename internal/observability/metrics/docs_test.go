@@ -21,6 +21,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
@@ -29,7 +30,6 @@ import (
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/internal/test/docgen"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )

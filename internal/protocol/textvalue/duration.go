@@ -10,7 +10,7 @@ import (
 
 // ParseDuration is like [time.ParseDuration], but also accepts days and weeks ("1d12h", "2w"),
 // spaces and unit words ("1 hour 30 min"), ISO 8601 ("PT30S"), and a number of seconds without a
-// unit. It can therefore parse the result of apitypes.ApproxDuration. The error is an [*Error].
+// unit. It can therefore parse the result of [ApproxDuration]. The error is an [*Error].
 func ParseDuration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (

@@ -3,7 +3,7 @@ package budget
 import (
 	"fmt"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/lockd/nodetypes"
 )
 

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // Table is the subset of [locktable.Table] that a Log reads.

@@ -3,8 +3,8 @@ package history
 import (
 	"slices"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // standbys counts the waiters of elections, and of jobs that have standbys. They wait by design,

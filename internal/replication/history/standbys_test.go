@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/history"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func TestStandbyIsNotContentionHoweverItEnds(t *testing.T) {

@@ -3,7 +3,7 @@ package history
 import (
 	"time"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // maxMinutes is the number of minutes kept, including the current one.

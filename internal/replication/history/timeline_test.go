@@ -7,8 +7,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/replication/history"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // testNode applies entries to a Log as a node does.

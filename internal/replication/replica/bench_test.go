@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )

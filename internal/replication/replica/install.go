@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 

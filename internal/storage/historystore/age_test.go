@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func TestCopyingFilesDoesNotExtendRetention(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // pairLoad applies the two entries of an acquire and a release, at 20,000 pairs per second of

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/holdorder"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // collector keeps the newest records that match a query.

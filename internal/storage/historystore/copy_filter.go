@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/holdorder"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // gapFilter selects the records of another node that a store lacks.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // findSuperseded returns the tokens of the forgotten holds that match the query of c, and whose

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // restore replaces the cluster with one that n creates from a backup, and which discards the given

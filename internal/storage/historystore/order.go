@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/holdorder"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func (r *Record) order() holdorder.Hold {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 func TestRecentDurationsExcludeMinimumHoldAndUnstartedRuns(t *testing.T) {

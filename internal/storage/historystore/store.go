@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/holdorder"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (

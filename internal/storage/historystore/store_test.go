@@ -11,9 +11,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func TestRecordsSurviveRestart(t *testing.T) {

@@ -3,8 +3,8 @@ package historystore
 import (
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // MaxPerMinute is the number of short, released holds of a lock that are recorded individually in

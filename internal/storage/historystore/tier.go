@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // tier identifies a class of records. The package documentation describes the tiers.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/internal/test/barenode"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // TestRestoreChecksClockAgainstSiblingDirectories checks that Restore rejects the wall clock if a

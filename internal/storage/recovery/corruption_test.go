@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/internal/test/barenode"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft/wal"
 )
 

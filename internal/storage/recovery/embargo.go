@@ -8,10 +8,10 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // requestedEmbargo returns the embargo that the options request. The embargo is the period after

@@ -12,10 +12,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/internal/test/barenode"
 	"github.com/lockd/lockd/internal/test/tier"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func must(t *testing.T, err error) {

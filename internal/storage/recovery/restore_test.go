@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/internal/test/barenode"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )

@@ -15,10 +15,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )

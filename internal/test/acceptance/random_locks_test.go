@@ -8,8 +8,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const maxGrace = 1500 * time.Millisecond

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // loggedJob is the history of a lock as a job.

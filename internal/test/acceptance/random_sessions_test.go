@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/lockd/locktable"
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/session"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (

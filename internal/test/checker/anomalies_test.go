@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/tier"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // anomaly describes an error to plant in correct histories, and the checks that must detect it.

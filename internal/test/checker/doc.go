@@ -28,7 +28,7 @@
 //
 // [Check] verifies linearizability without a search. The applied logs provide the order of all
 // commands, and replaying them through internal/test/model provides the expected responses. The
-// model shares only command and reply types with lockd/locktable. Check compares every response
+// model shares only command and reply types with internal/locktable. Check compares every response
 // that a client received with the model, and verifies that the log order is consistent with real
 // time. If both hold, the log is a valid linearization.
 //

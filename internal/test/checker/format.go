@@ -3,7 +3,7 @@ package checker
 import (
 	"fmt"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // formatCommand returns a human-readable form of an encoded command.

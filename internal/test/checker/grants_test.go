@@ -3,9 +3,9 @@ package checker
 import (
 	"testing"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/tier"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 

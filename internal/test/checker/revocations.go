@@ -3,8 +3,8 @@ package checker
 import (
 	"fmt"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // checkRevocations checks that a client is notified in time when a break revokes its hold. The

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/tier"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func checkRun(t *testing.T, run *recordedRun) *Result {

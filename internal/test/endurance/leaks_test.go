@@ -275,7 +275,7 @@ var containerLimits = map[string]int{
 
 	// The load leaves tombstones for five names. The list is compacted when it has more than 32
 	// gaps.
-	"locktable.orderedList[github.com/lockd/lockd/lockd/locktable.tombstone].items": 3 * (5 + 33),
+	"locktable.orderedList[github.com/lockd/lockd/internal/locktable.tombstone].items": 3 * (5 + 33),
 }
 
 // checkGrowth fails the test if any series has grown. It considers only the samples from

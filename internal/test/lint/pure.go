@@ -36,7 +36,7 @@ func PurePackages() []PurePackage {
 		{Dir: "raft", IsPureFile: func(name string) bool { return !isRaftNodeFile(name) }},
 		{Dir: "session", Imports: []string{"crypto/sha256"}},
 		{
-			Dir: "lockd/locktable",
+			Dir: "internal/locktable",
 			Imports: []string{
 				"unicode/utf8",
 				"github.com/lockd/lockd/internal/protocol/locktypes",

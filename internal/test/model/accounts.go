@@ -1,6 +1,6 @@
 package model
 
-import "github.com/lockd/lockd/lockd/locktable"
+import "github.com/lockd/lockd/internal/locktable"
 
 // usage counts an account's live sessions, their holds and waiters, and its leases.
 func (m *Model) usage(name string) (u locktable.AccountUsage) {

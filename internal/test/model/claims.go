@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // claim marks a request or a hold as a run of a job, from cluster version 9 on. The zero value marks

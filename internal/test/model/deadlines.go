@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // deadline is the scheduled end of a lease, a lock-delay, a wait or a ledger. Deadlines with the

@@ -3,7 +3,7 @@ package model
 import (
 	"slices"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // vertex is a vertex of the wait-for graph. It is either a *waiter or a *hold. A hold waits for the

@@ -1,9 +1,9 @@
 // Package model is an executable specification of lockd's replicated state machine. It implements
 // docs/guarantees.md as simply as possible, using only maps and slices. It has no trees, caches,
-// budgets or storage format, and shares only the command and reply types with lockd/locktable.
+// budgets or storage format, and shares only the command and reply types with internal/locktable.
 //
 // The tests in this package and the simulator in internal/test/sim compare every reply and effect
-// of lockd/locktable with the model. Package internal/test/checker uses the model to replay the log
+// of internal/locktable with the model. Package internal/test/checker uses the model to replay the log
 // of a real cluster.
 //
 // The model does not limit the work done per log entry. Comparisons are therefore valid only if no

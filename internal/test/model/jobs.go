@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // A Job is the part of a row of the job table that the model predicts. The table never fills up.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // keptPeriods is the number of periods in a full ledger.

@@ -3,7 +3,7 @@ package model
 import (
 	"slices"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // isValid reports whether h belongs to a live session or is an unexpired lease.

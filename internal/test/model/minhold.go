@@ -3,8 +3,8 @@ package model
 import (
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/test/model"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // periodLengths range from periods that fill a ledger within one history to those in which the retry

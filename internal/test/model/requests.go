@@ -7,7 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/session"
 )
 

@@ -3,7 +3,7 @@ package model
 import (
 	"slices"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // assignSlots assigns the lowest free slot numbers of l to h. The hold keeps them until it is

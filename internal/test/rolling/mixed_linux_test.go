@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // TestMixedVersionUpgrade upgrades a cluster under load, rolls it back and upgrades it again. This

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // gossipFlags returns the flags that enable gossip on a node, with a constant key.

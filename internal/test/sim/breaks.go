@@ -2,7 +2,7 @@ package sim
 
 import (
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/session"
 )
 

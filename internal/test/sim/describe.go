@@ -3,7 +3,7 @@ package sim
 import (
 	"fmt"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // describe formats a command for the trace.

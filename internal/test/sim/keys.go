@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // This file simulates gateways and the clients whose keys they hold. The holder of a key relies on

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // sessionlessRequest is a request that does not belong to a session: a lease command, a break, or a

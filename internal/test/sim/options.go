@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/raft/rafttest"
 	"github.com/lockd/lockd/session"
 )

@@ -10,7 +10,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
@@ -44,7 +43,7 @@ func normalizeValue(f cli.Flag, source, value string) (string, error) {
 		if _, err = time.ParseDuration(value); err != nil {
 			var d time.Duration
 			d, err = textvalue.ParseDuration(value)
-			value = apitypes.FormatDuration(d)
+			value = textvalue.FormatDuration(d)
 		}
 	}
 	if invalid, ok := errors.AsType[*textvalue.Error](err); ok {

@@ -19,7 +19,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
 	"github.com/lockd/lockd/internal/platform/textfile"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // Connect returns a client that is configured by the global flags and then by options. It does not
@@ -80,7 +80,7 @@ func (c *Context) reportOutage(elapsed time.Duration, err error) {
 // PrintOutage prints the duration and the cause of an outage.
 func (c *Context) PrintOutage(elapsed time.Duration, err error) {
 	c.Infof("no node has been reachable for %s; retrying: %s",
-		apitypes.ApproxDuration(elapsed), strings.ReplaceAll(err.Error(), "\n", "; "))
+		textvalue.ApproxDuration(elapsed), strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
 // credential returns the contents of --credential-file, or nil if the flag is not set.

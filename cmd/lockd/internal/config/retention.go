@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
@@ -40,10 +40,10 @@ func (r *Retention) String() string {
 		return "off"
 	case d > 0 && d%day == 0:
 		return fmt.Sprintf("%dd", d/day)
-	case minutesOrMonths.MatchString(apitypes.FormatDuration(d)):
-		return apitypes.FormatDuration(d) + "in"
+	case minutesOrMonths.MatchString(textvalue.FormatDuration(d)):
+		return textvalue.FormatDuration(d) + "in"
 	default:
-		return apitypes.FormatDuration(d)
+		return textvalue.FormatDuration(d)
 	}
 }
 

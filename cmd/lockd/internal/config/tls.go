@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/observability/telemetry"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 )
@@ -90,7 +90,7 @@ func warnBeforeExpiry(ctx context.Context, log *slog.Logger, validity func() (no
 		if now := time.Now(); certs.ExpiresSoon(notBefore, notAfter, now) &&
 			(warnedExpiry != notAfter || now.Sub(warnedAt) >= expiryWarnInterval) {
 			log.WarnContext(ctx, "certificate expires soon; replace the file and lockd will reload it",
-				"not_after", notAfter, "left", apitypes.ApproxDuration(notAfter.Sub(now)))
+				"not_after", notAfter, "left", textvalue.ApproxDuration(notAfter.Sub(now)))
 			warnedAt, warnedExpiry = now, notAfter
 		}
 		select {

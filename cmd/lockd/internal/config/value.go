@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
@@ -80,9 +79,9 @@ func formatValue(field any) string {
 		}
 		return strconv.FormatUint(*p, 10)
 	case *time.Duration:
-		return apitypes.FormatDuration(*p)
+		return textvalue.FormatDuration(*p)
 	case *Interval:
-		return apitypes.FormatDuration(time.Duration(*p))
+		return textvalue.FormatDuration(time.Duration(*p))
 	case *Size:
 		return p.String()
 	case *Retention:

@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -172,7 +172,7 @@ const EmbargoAdvice = "once the old cluster has been stopped for longer than the
 func FormatEmbargo(ms int64) string {
 	remaining := time.Duration(ms) * time.Millisecond
 	return "the cluster was restored and grants no locks until an operator ends the wait, or for another " +
-		apitypes.ApproxDuration(remaining)
+		textvalue.ApproxDuration(remaining)
 }
 
 // CheckEmbargo reports the embargo that follows a restore or recovery.
@@ -191,7 +191,7 @@ func (r *Report) CheckTokens(s lockd.NodeStatus) {
 		"restore an earlier backup only with --token-floor=%d", s.TokenFloor)
 	r.AddWarning("tokens", s.Node, advice,
 		"fencing tokens are %s ahead of the clock, so a restore or a reverted disk can lower them",
-		apitypes.ApproxDuration(time.Duration(s.TokensAhead)*time.Millisecond))
+		textvalue.ApproxDuration(time.Duration(s.TokensAhead)*time.Millisecond))
 }
 
 // InOtherCluster reports whether g is a live gossip member whose cluster differs from the cluster

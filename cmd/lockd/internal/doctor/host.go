@@ -9,8 +9,9 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/frontend/server/admission"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -151,13 +152,13 @@ func (r *Report) checkClock(h lockd.Host) {
 		r.AddWarning("clock", "this node", ntpAdvice, "the kernel reports that the clock is not synchronized")
 	case h.Sync.Known:
 		r.AddOK("clock", "this node", "synchronized by NTP, maximum error %s",
-			apitypes.ApproxDuration(time.Duration(h.Sync.Error)*time.Millisecond))
+			textvalue.ApproxDuration(time.Duration(h.Sync.Error)*time.Millisecond))
 	default:
 		r.AddOK("clock", "this node", "%s; synchronization status unknown", apitypes.FormatTime(h.Time))
 	}
 }
 
-// formatLatency formats d with more precision than apitypes.ApproxDuration if it is under a second.
+// formatLatency formats d with more precision than textvalue.ApproxDuration if it is under a second.
 func formatLatency(d time.Duration) string {
 	switch {
 	case d < time.Millisecond:
@@ -165,7 +166,7 @@ func formatLatency(d time.Duration) string {
 	case d < time.Second:
 		return d.Round(10 * time.Microsecond).String()
 	}
-	return apitypes.ApproxDuration(d)
+	return textvalue.ApproxDuration(d)
 }
 
 // BudgetWarningPercent is the usage of a budget at which lockd starts to warn.

@@ -1,7 +1,7 @@
 package doctor
 
 import (
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 )
@@ -48,7 +48,7 @@ func describeInsecureClients(clients []lockd.InsecureClient, now time.Time) stri
 			missing = "no " + c.Lacks
 		}
 		if c.Connections == 0 {
-			activity = "last seen " + apitypes.ApproxDuration(max(now.Sub(c.LastSeen), 0)) + " ago"
+			activity = "last seen " + textvalue.ApproxDuration(max(now.Sub(c.LastSeen), 0)) + " ago"
 		}
 		parts = append(parts, fmt.Sprintf("%s (%s port, %s, %s)", c.Host, c.Port, missing, activity))
 	}
@@ -68,12 +68,12 @@ func (r *Report) CheckCertificate(notBefore, notAfter, now time.Time) {
 	switch remaining := notAfter.Sub(now); {
 	case remaining <= 0:
 		r.AddProblem("tls", "this node", renewAdvice, "the certificate expired %s ago; new connections fail",
-			apitypes.ApproxDuration(-remaining))
+			textvalue.ApproxDuration(-remaining))
 	case certs.ExpiresSoon(notBefore, notAfter, now):
 		r.AddWarning("tls", "this node", renewAdvice, "the certificate expires in %s",
-			apitypes.ApproxDuration(remaining))
+			textvalue.ApproxDuration(remaining))
 	default:
-		r.AddOK("tls", "this node", "the certificate is valid for another %s", apitypes.ApproxDuration(remaining))
+		r.AddOK("tls", "this node", "the certificate is valid for another %s", textvalue.ApproxDuration(remaining))
 	}
 }
 

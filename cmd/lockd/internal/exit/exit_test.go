@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 func TestStatus(t *testing.T) {

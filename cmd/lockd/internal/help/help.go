@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // Footer is the last line of the help of every command.
@@ -89,7 +89,7 @@ func flagLabel(f cli.Flag) string {
 func flagText(f cli.DocGenerationFlag) string {
 	_, text, _ := strings.Cut(f.String(), "\t")
 	if d, ok := f.(*cli.DurationFlag); ok && d.Value != 0 {
-		return strings.Replace(text, d.Value.String(), apitypes.FormatDuration(d.Value), 1)
+		return strings.Replace(text, d.Value.String(), textvalue.FormatDuration(d.Value), 1)
 	}
 	if value := f.GetValue(); !f.TakesValue() || value == "0" || value == "0s" {
 		return strings.Replace(text, " (default: "+cmp.Or(value, "false")+")", "", 1)

@@ -6,7 +6,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // needsCommand is the format of the error for a job's flag without a command.
@@ -44,7 +44,7 @@ func (c *runner) validateJobFlags(req *lockRequest) error {
 	case !f.IsSet("expect-every"):
 	case interval < time.Second || interval > maxInterval:
 		return c.UsageErrorf("invalid --expect-every %s: must be between 1s and 8784h (366 days)",
-			apitypes.FormatDuration(interval))
+			textvalue.FormatDuration(interval))
 	case len(req.argv) == 0 && !c.IsOneOf("lease"):
 		return c.UsageErrorf(needsCommand, "--expect-every")
 	}

@@ -13,9 +13,9 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/proctree"
 	"github.com/lockd/lockd/internal/platform/sleep"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // tokensVariable is the environment variable that lists the tokens of the enclosing locks,

@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 // minReportTime is the minimum time for which lockd tries to report the success of a run with a

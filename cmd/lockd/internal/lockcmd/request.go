@@ -11,7 +11,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // A lockRequest is the parsed command line of lock, elect or lease acquire.
@@ -136,7 +136,7 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 		return c.UsageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictExitCode)
 	case req.ttl < time.Second || req.ttl > maxSessionTTL:
 		return c.UsageErrorf("invalid --ttl %s: must be between 1s and 10m (the TTL is renewed while lockd runs)",
-			apitypes.FormatDuration(req.ttl))
+			textvalue.FormatDuration(req.ttl))
 	case req.stopTime < 0 || req.stopTime > req.minTimeToExpiry()/2:
 		return c.UsageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
 			req.stopTime, req.minTimeToExpiry())
@@ -161,7 +161,7 @@ func (c *runner) validateCommandFlags(req *lockRequest) error {
 	case len(req.argv) == 0 && slices.Contains(f.Args().Slice(), "--") && !c.IsOneOf("lease"):
 		return c.UsageErrorf("missing command after --")
 	case f.IsSet("at-least") && (req.minHold < time.Second || req.minHold > maxMinHold):
-		return c.UsageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.FormatDuration(req.minHold))
+		return c.UsageErrorf("invalid --at-least %s: must be between 1s and 720h", textvalue.FormatDuration(req.minHold))
 	case f.IsSet("at-least") && !hasCommand:
 		return c.UsageErrorf("--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire")
 	case f.IsSet("command") && strings.TrimSpace(f.String("command")) == "":

@@ -12,8 +12,9 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/sleep"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // Timing of the status messages for a waiting request.
@@ -134,7 +135,7 @@ func (c *runner) explainTimeoutFlag() {
 	}
 	c.explainedTimeoutFlag = true
 	c.Infof("--timeout does not limit the wait for a lock; to give up after %s, use --wait %[1]s",
-		apitypes.FormatDuration(c.Timeout()))
+		textvalue.FormatDuration(c.Timeout()))
 }
 
 // formatWaitStatus is like formatWaitReason, for a status line with width columns. If the full
@@ -149,7 +150,7 @@ func formatWaitStatus(e client.Explanation, width int) string {
 	}
 	switch {
 	case e.Holds > 0 && e.Expected > 0:
-		prefix = "about " + apitypes.ApproxDuration(e.Expected.Round(time.Second)) + "; " + prefix
+		prefix = "about " + textvalue.ApproxDuration(e.Expected.Round(time.Second)) + "; " + prefix
 	case e.Holds > 0:
 		prefix = "longer than usual; " + prefix
 	}
@@ -161,7 +162,7 @@ func formatWaitStatus(e client.Explanation, width int) string {
 		return prefix + apitypes.DescribeRetained(h.Retained, h.Result, h.Left)
 	}
 	prefix += "held by "
-	suffix := " for " + apitypes.ApproxDuration(h.Since)
+	suffix := " for " + textvalue.ApproxDuration(h.Since)
 	if output.IsSilent(h) {
 		suffix = ", " + h.Liveness.State.String()
 	}

@@ -5,7 +5,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // IsSilent reports whether the holder has stopped sending keepalives.
@@ -17,7 +18,7 @@ func IsSilent(h client.Holder) bool {
 // estimate is based.
 func FormatEstimate(w client.Explanation) string {
 	if apitypes.IsOnlyRetained(w.Lock) && w.Expected < w.Lock.Holders[0].Left {
-		return "at least " + apitypes.ApproxDuration(w.Lock.Holders[0].Left) + ", until the minimum hold ends"
+		return "at least " + textvalue.ApproxDuration(w.Lock.Holders[0].Left) + ", until the minimum hold ends"
 	}
 	if w.Expected == 0 {
 		return fmt.Sprintf("unknown; the current hold is longer than any of the last %d", w.Holds)
@@ -26,5 +27,5 @@ func FormatEstimate(w client.Explanation) string {
 	if wait >= time.Second {
 		wait = wait.Round(time.Second)
 	}
-	return fmt.Sprintf("about %s, based on the last %d holds", apitypes.ApproxDuration(wait), w.Holds)
+	return fmt.Sprintf("about %s, based on the last %d holds", textvalue.ApproxDuration(wait), w.Holds)
 }

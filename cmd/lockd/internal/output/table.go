@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
 // A List prints items as a table, or as a JSON array with one element per line. JSON is streamed; a

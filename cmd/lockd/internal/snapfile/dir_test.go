@@ -15,8 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 

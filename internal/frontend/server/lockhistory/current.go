@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/page"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // scanBatch is the number of locks that a query reads while it blocks the table.

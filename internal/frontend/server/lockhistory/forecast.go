@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/history"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // maxForecastHolders is the number of holders that Forecast examines.

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/page"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // maxRelayed is the maximum number of concurrent requests from other nodes. It leaves capacity for

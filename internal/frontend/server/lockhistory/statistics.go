@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/page"
+	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/history"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // Top returns the locks with the highest total wait time.

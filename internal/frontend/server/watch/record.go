@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/locktable"
 )
 
 // Memory usage in bytes, excluding names, values and other data of variable length.
