@@ -12,6 +12,14 @@ import (
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
 
+// accessControl authenticates nodes and HTTP callers, and holds the access rules.
+type accessControl struct {
+	config *Config
+	log    *slog.Logger
+	ports  *ports
+	file   *access.File // nil without access rules
+}
+
 // ReloadAccess reloads the access rules from Config.AccessFile. The new rules take effect
 // immediately. If it returns an error, the previous rules remain in effect.
 func (s *Server) ReloadAccess() error {
@@ -22,60 +30,62 @@ func (s *Server) ReloadAccess() error {
 	if err != nil {
 		return err
 	}
-	if err := n.access.Reload(); err != nil {
+	if err := n.access.file.Reload(); err != nil {
 		return err
 	}
 	if n.hasJoined() {
-		n.clients.AccessChanged()
+		n.member.clients.AccessChanged()
 	}
-	n.log.Info("access rules reloaded", slog.String("rules", n.access.Rules().Checksum()))
+	n.log.Info("access rules reloaded", slog.String("rules", n.access.rulesChecksum()))
 	return nil
 }
 
+func (a *accessControl) hasRules() bool { return a.file != nil }
+
 // rulesFunc returns a function that returns the current access rules. It returns nil if the node
 // has no rules.
-func (n *node) rulesFunc() func() *access.Rules {
-	if n.access == nil {
+func (a *accessControl) rulesFunc() func() *access.Rules {
+	if a.file == nil {
 		return nil
 	}
-	return n.access.Rules
+	return a.file.Rules
 }
 
 // rulesChecksum returns the checksum of the access rules, which is used to detect nodes with
 // different rules.
-func (n *node) rulesChecksum() string {
-	if n.access == nil {
+func (a *accessControl) rulesChecksum() string {
+	if a.file == nil {
 		return peers.NoRules
 	}
-	return n.access.Rules().Checksum()
+	return a.file.Rules().Checksum()
 }
 
-// openAccess loads the access rules if Config.AccessFile is set.
-func (n *node) openAccess() (err error) {
+// open loads the access rules if Config.AccessFile is set.
+func (a *accessControl) open() (err error) {
 	var rules *access.Rules
-	if n.config.AccessFile != "" {
-		if n.access, err = access.Open(n.config.AccessFile, n.config.checkExposure); err != nil {
+	if a.config.AccessFile != "" {
+		if a.file, err = access.Open(a.config.AccessFile, a.config.checkExposure); err != nil {
 			return fmt.Errorf("load access rules: %w", err)
 		}
-		rules = n.access.Rules()
+		rules = a.file.Rules()
 	}
-	n.warnIfExposed(rules)
-	return n.checkRulesKept()
+	a.warnIfExposed(rules)
+	return a.checkRulesKept()
 }
 
 // checkNode returns an error if the peer of a connection must not act as a node. With access rules,
 // a node needs a certificate in every TLS mode.
-func (n *node) checkNode(conn net.Conn) error {
+func (a *accessControl) checkNode(conn net.Conn) error {
 	if mux, ok := conn.(*tlsmux.Conn); ok {
 		mux.Untrack()
 		if tlsConn := mux.TLS(); tlsConn != nil {
 			conn = tlsConn
-		} else if !n.config.acceptsPlaintextNodes() {
+		} else if !a.config.acceptsPlaintextNodes() {
 			return errors.New("this node has access rules and requires TLS from other nodes")
 		}
 	}
-	if _, isTLS := conn.(*tls.Conn); n.access != nil && (n.config.CheckNode == nil || !isTLS) {
+	if _, isTLS := conn.(*tls.Conn); a.file != nil && (a.config.CheckNode == nil || !isTLS) {
 		return errors.New("this node has access rules but no node certificates, so it cannot accept other nodes")
 	}
-	return n.config.checkNode(conn)
+	return a.config.checkNode(conn)
 }

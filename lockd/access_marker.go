@@ -18,8 +18,8 @@ const rulesMarkerName = nodestore.RulesMarkerFile
 // checkRulesKept returns an error if a cluster node has lost its access rules since its last start.
 // The node has the state already, and would serve it to any caller. A transitional TLS mode shows
 // that the operator is removing the rules deliberately.
-func (n *node) checkRulesKept() error {
-	c := n.config
+func (a *accessControl) checkRulesKept() error {
+	c := a.config
 	if c.Memory {
 		return nil
 	}
@@ -30,13 +30,13 @@ func (n *node) checkRulesKept() error {
 		return err
 	case !isMarked && c.AccessFile != "" && c.CheckNode != nil: // without CheckNode, the node is alone
 		if err := os.WriteFile(marker, nil, 0o600); err != nil { // a full disk must not prevent the start
-			n.log.Warn("cannot record that this node requires access rules", slog.Any("error", err))
+			a.log.Warn("cannot record that this node requires access rules", slog.Any("error", err))
 		}
 		return nil
 	case !isMarked || c.AccessFile != "":
 		return nil
 	case c.TLSMode.isTransitional():
-		n.log.Warn("the access rules were removed; every client of this node has all permissions")
+		a.log.Warn("the access rules were removed; every client of this node has all permissions")
 		return os.Remove(marker)
 	}
 	return fmt.Errorf("this node had access rules, and would serve its data to any client without them: "+

@@ -46,7 +46,7 @@ func (n *node) adminHandler() http.Handler {
 	admin.HandleReport(mux, "/gossip", func(context.Context) ([]GossipMember, error) { return n.gossipMembers(), nil })
 	admin.HandleReport(mux, "/cluster/health", n.health)
 	admin.HandleCommand(mux, "/cluster/init", func(ctx context.Context, _ struct{}) (CommandResult, error) {
-		result, err := n.initCluster(ctx)
+		result, err := n.joiner.initCluster(ctx)
 		return CommandResult{result}, err
 	})
 	admin.HandleCommand(mux, "/cluster/join", func(ctx context.Context, req JoinRequest) (CommandResult, error) {

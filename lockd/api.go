@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/replication/history"
+	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/session"
 )
 
@@ -21,31 +21,37 @@ func (n *node) openAPI() {
 	o := httpapi.Options{
 		Ready: func() error {
 			if n.hasJoined() {
-				return n.cluster.Removal()
+				return n.member.cluster.Removal()
 			}
 			return errJoining
 		},
-		AwaitStale: func(ctx context.Context) error { return n.clients.AwaitStale(ctx) },
-		Address:    n.advertisedClient,
+		AwaitStale: func(ctx context.Context) error { return n.member.clients.AwaitStale(ctx) },
+		Address:    n.ports.advertisedClient,
 		Connect: func(ctx context.Context, from net.Addr, names []string) (net.Conn, error) {
-			return n.clients.DialInProcess(ctx, from, names)
+			return n.member.clients.DialInProcess(ctx, from, names)
 		},
 		Timeline: func(name string) ([]history.Minute, time.Duration) {
-			return n.clients.History().Timeline(name)
+			return n.member.clients.History().Timeline(name)
 		},
-		AllowWrite: admin.IsLocal, CertNames: n.apiCertNames, Cluster: n.clusterReport, Leases: n.leases,
-		RelayHistory: n.relayHistory, TracerProvider: n.config.TracerProvider, ClusterName: n.config.ClusterName,
+		Leases: func(ctx context.Context, name string, id session.ID) ([]httpapi.Lease, error) {
+			return n.member.leases(ctx, name, id)
+		},
+		RelayHistory: func(ctx context.Context, identity *access.Identity, node uint64, frame []byte) ([]byte, error) {
+			return n.member.relayHistory(ctx, identity, node, frame)
+		},
+		AllowWrite: admin.IsLocal, CertNames: n.access.apiCertNames, Cluster: n.clusterReport,
+		TracerProvider: n.config.TracerProvider, ClusterName: n.config.ClusterName,
 		MaxConnections: admin.ConnectionLimit(host.MaxOpenFiles()), HasLeft: admin.HasLeft,
 	}
-	if n.access != nil {
-		o.Identify = n.identify
+	if n.access.hasRules() {
+		o.Identify = n.access.identify
 	}
 	n.api = httpapi.New(o)
 }
 
 // leases implements httpapi.Options.Leases.
-func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpapi.Lease, error) {
-	tableLeases, err := n.clients.Leases(ctx, name, id)
+func (m *member) leases(ctx context.Context, name string, id session.ID) ([]httpapi.Lease, error) {
+	tableLeases, err := m.clients.Leases(ctx, name, id)
 	var leases []httpapi.Lease
 	for _, l := range tableLeases {
 		leases = append(leases, httpapi.Lease{
@@ -58,8 +64,8 @@ func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpap
 
 // apiCertNames returns the names in the client certificate of an API request, or an error if the
 // request needs authentication.
-func (n *node) apiCertNames(r *http.Request) ([]string, error) {
-	return certificateNames(r), n.checkAuthenticated(r)
+func (a *accessControl) apiCertNames(r *http.Request) ([]string, error) {
+	return certificateNames(r), a.checkAuthenticated(r)
 }
 
 // withAPI routes API requests to the API and all others to h. The API authorizes each request
@@ -72,27 +78,4 @@ func (n *node) withAPI(h http.Handler) http.Handler {
 		}
 		h.ServeHTTP(w, r)
 	})
-}
-
-// isOwnHost reports whether host is a valid name for this node in a browser request. Valid names
-// are the hosts of the listen and advertised addresses, the system's host name, and the names in
-// the node's certificate.
-func (n *node) isOwnHost(host string) bool {
-	addresses := []string{
-		n.config.AdvertiseClient,
-		n.config.AdvertiseRaft,
-		n.config.ListenHTTP,
-		n.config.ListenClient,
-		n.advertisedClient(),
-	}
-	for _, address := range addresses {
-		if name, _, err := net.SplitHostPort(address); err == nil && strings.EqualFold(name, host) {
-			return true
-		}
-	}
-	if hostname, err := os.Hostname(); err == nil && strings.EqualFold(hostname, host) {
-		return true
-	}
-	c := serverCertificate(n.config.ClientTLS)
-	return c != nil && c.VerifyHostname(host) == nil
 }

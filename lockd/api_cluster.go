@@ -55,7 +55,7 @@ func (n *node) clusterReport(ctx context.Context, identity *access.Identity) (an
 		return report, nil
 	}
 	report.Gossip = append(report.Gossip, n.gossipMembers()...)
-	report.Versions = n.cluster.Builds(ctx)
+	report.Versions = n.member.cluster.Builds(ctx)
 	if health, err := n.health(ctx); err == nil { // on error, Status shows that there is no leader
 		report.Health = health
 	}

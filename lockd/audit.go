@@ -87,7 +87,7 @@ type AuditOptions struct {
 type AuditKey = nodetypes.AuditKey
 
 // auditClientRequest passes a record from the client port to Config.Audit.
-func (n *node) auditClientRequest(a server.AuditRecord) {
+func (c *Config) auditClientRequest(a server.AuditRecord) {
 	r := AuditRecord{
 		Time:         time.Now(),
 		Identity:     a.Identity,
@@ -102,7 +102,7 @@ func (n *node) auditClientRequest(a server.AuditRecord) {
 	if len(a.Trace) >= len(trace.TraceID{}) {
 		r.Trace = trace.TraceID(a.Trace[:len(trace.TraceID{})]).String()
 	}
-	n.config.Audit(r)
+	c.Audit(r)
 }
 
 // auditHTTP wraps h so that it writes an audit record for each admin command, snapshot download and
@@ -118,7 +118,7 @@ func (n *node) auditHTTP(h http.Handler) http.Handler {
 		isDownload := r.Method == http.MethodGet && r.URL.Path == "/snapshot"
 		// Look up the identity before serving the request, because the access rules may be reloaded
 		// during a long download.
-		identity, outcome := n.identityName(r), "Aborted"
+		identity, outcome := n.access.identityName(r), "Aborted"
 		// Write the record in a deferred call. The handler of an interrupted download panics, but
 		// the download must be audited because the caller has already received some of the secrets
 		// in the snapshot.
@@ -137,11 +137,11 @@ func (n *node) auditHTTP(h http.Handler) http.Handler {
 }
 
 // identityName returns the identity of an HTTP request, or "" if it has none.
-func (n *node) identityName(r *http.Request) string {
-	if n.access == nil {
+func (a *accessControl) identityName(r *http.Request) string {
+	if a.file == nil {
 		return ""
 	}
-	identity, err := n.identifyAdmin(r)
+	identity, err := a.identifyAdmin(r)
 	if err != nil {
 		return ""
 	}

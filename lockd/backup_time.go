@@ -44,7 +44,7 @@ func (n *node) recordBackup(_ context.Context, s admin.StoredSnapshot) (CommandR
 	if !n.hasJoined() {
 		return CommandResult{}, errJoining
 	}
-	_, incarnation := n.clusterIDs()
+	_, incarnation := n.storage.clusterIDs()
 	if own := hex.EncodeToString(incarnation[:]); s.Incarnation != own {
 		return CommandResult{}, fmt.Errorf("the snapshot has incarnation %.64q, but this cluster has %q",
 			s.Incarnation, own)

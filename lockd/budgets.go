@@ -9,24 +9,24 @@ import (
 )
 
 // checkGrowth returns an error if the memory or disk budget has no capacity for command.
-func (n *node) checkGrowth(command []byte) error {
-	if !n.isLeader() {
+func (m *member) checkGrowth(command []byte) error {
+	if !m.isLeader() {
 		return nil // only the leader enforces the budgets
 	}
-	if err := n.budget.CheckGrowth(command); err != nil {
+	if err := m.storage.budget.CheckGrowth(command); err != nil {
 		return server.StateFullError(err.Error())
 	}
-	return n.disk.CheckGrowth()
+	return m.disk.CheckGrowth()
 }
 
 // budgets returns the budgets of the node's state and of its client port.
-func (n *node) budgets() []Budget {
-	usage := n.clients.Usage()
+func (m *member) budgets() []Budget {
+	usage := m.clients.Usage()
 	toBudget := func(name string, u server.ResourceUsage) Budget {
 		return Budget{Name: name, Used: u.Used, Limit: u.Limit}
 	}
 	return []Budget{
-		n.budget.Budget(),
+		m.storage.budget.Budget(),
 		toBudget("connections", usage.Connections),
 		toBudget("handshakes", usage.Handshakes),
 		toBudget("buffers", usage.Buffers),
@@ -37,19 +37,19 @@ func (n *node) budgets() []Budget {
 
 // reportBudgets returns the budgets for a status response, including the top consumers of state and
 // of connections.
-func (n *node) reportBudgets(ctx context.Context) (reports []wire.Budget) {
-	for _, b := range n.budgets() {
+func (m *member) reportBudgets(ctx context.Context) (reports []wire.Budget) {
+	for _, b := range m.budgets() {
 		report := wire.Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}
 		switch b.Name {
 		case "state":
-			report.Consumers = n.budget.TopConsumers(ctx)
+			report.Consumers = m.storage.budget.TopConsumers(ctx)
 		case "connections":
-			hosts, connections := n.clients.TopHosts(budget.MaxConsumers)
+			hosts, connections := m.clients.TopHosts(budget.MaxConsumers)
 			for i, h := range hosts {
 				report.Consumers = append(report.Consumers, wire.BudgetConsumer{Used: uint64(connections[i]), Host: h})
 			}
 		}
 		reports = append(reports, report)
 	}
-	return append(reports, n.disk.Exhausted()...)
+	return append(reports, m.disk.Exhausted()...)
 }

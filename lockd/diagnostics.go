@@ -79,25 +79,6 @@ func CheckHost(ctx context.Context, dir string) Host {
 // resource limits, its cgroup and the host's memory.
 func MemoryLimit() uint64 { return host.MemoryLimit() }
 
-// nodeInfo returns the clock readings, versions and conditions that this node reports to its peers.
-func (n *node) nodeInfo() *peers.NodeInfo {
-	now := time.Now()
-	info := &peers.NodeInfo{
-		Wall:                now,
-		Uptime:              now.Sub(n.startTime),
-		Version:             version(),
-		Peer:                n.peerID,
-		MaxSupportedVersion: locktable.MaxVersion,
-		MaxAllowedVersion:   n.config.MaxClusterVersion,
-		Rules:               n.rulesChecksum(),
-		Admitted:            n.participant.WasAdmitted(),
-		Report:              *n.nodeReport(),
-		HistoryProgress:     n.historyProgress(),
-	}
-	n.state.View(func(t *locktable.Table) { info.ClusterVersion = t.Version() })
-	return info
-}
-
 // Diagnose inspects the host and probes every other node, which takes a few seconds. It writes a
 // small temporary file to the data directory and changes no state.
 func (s *Server) Diagnose(ctx context.Context) (*Diagnostics, error) {
@@ -116,26 +97,26 @@ func (n *node) diagnose(ctx context.Context) (*Diagnostics, error) {
 	report := &Diagnostics{
 		Node:     n.config.Name,
 		Version:  version(),
-		Listens:  n.listenAddresses(),
+		Listens:  n.ports.listenAddresses(),
 		Election: n.config.ElectionTimeout,
 		Joined:   n.hasJoined(),
-		Rules:    n.rulesChecksum(),
+		Rules:    n.access.rulesChecksum(),
 	}
 	if cert := serverCertificate(n.config.ClientTLS); cert != nil {
 		report.CertificateFrom, report.CertificateUntil = cert.NotBefore, cert.NotAfter
 	}
 	if report.Joined {
-		report.Budgets = n.budgets()
-		n.state.View(func(t *locktable.Table) { report.JobTableFull = t.JobRoom() == 0 })
+		report.Budgets = n.member.budgets()
+		n.storage.state.View(func(t *locktable.Table) { report.JobTableFull = t.JobRoom() == 0 })
 	}
-	checker := peers.Checker{Self: n.peerID, Directory: n.directory, Dial: n.config.Dial, Gossip: n.gossip}
+	checker := peers.Checker{Self: n.storage.peerID, Directory: n.directory, Dial: n.config.Dial, Gossip: n.gossip}
 	var members raft.Config
 	if report.Joined {
-		s, _, err := n.raft.Status(ctx)
+		s, _, err := n.member.raft.Status(ctx)
 		if err != nil {
 			return nil, err
 		}
-		members, checker.Transport = s.Config, n.transport
+		members, checker.Transport = s.Config, n.member.transport
 	}
 	report.Peers = checker.Check(ctx, members)
 	// Test the disk last, because its load would distort the clock measurements.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/storage/incarnation"
 )
 
@@ -24,18 +25,25 @@ func (s *Server) EndWait(ctx context.Context) (string, error) {
 }
 
 func (n *node) endEmbargo(ctx context.Context) (string, error) {
-	if err := n.catchUp(ctx); err != nil {
+	if !n.hasJoined() {
+		return "", errStaleWhileJoining
+	}
+	return n.member.endEmbargo(ctx)
+}
+
+func (m *member) endEmbargo(ctx context.Context) (string, error) {
+	if err := m.catchUp(ctx); err != nil {
 		return "", err
 	}
-	if err := n.awaitVersion(ctx); err != nil {
+	if err := m.awaitVersion(ctx); err != nil {
 		return "", err
 	}
 	var remaining time.Duration
-	n.state.View(func(t *locktable.Table) { remaining = t.EmbargoLeft() })
+	m.storage.state.View(func(t *locktable.Table) { remaining = t.EmbargoLeft() })
 	if remaining == 0 {
 		return cluster.NoWaitResult, nil
 	}
-	return n.execute(ctx, ClusterCommand{Kind: CommandEndWait})
+	return m.cluster.Execute(ctx, ClusterCommand{Kind: CommandEndWait})
 }
 
 // serveEndWait handles POST /cluster/end-wait.
@@ -51,53 +59,51 @@ func (n *node) serveEndWait(ctx context.Context, _ struct{}) (CommandResult, err
 // NoWait ends the embargo only on the node that was restored or recovered. On any other node, the
 // setting may be left over from an earlier restore, and must not override the operator's current
 // choice.
-func (n *node) applyRestoreSettings(ctx context.Context) {
-	index, err := n.raft.Read(ctx)
-	if err != nil || n.state.Wait(ctx, index) != nil {
+func (m *member) applyRestoreSettings(ctx context.Context) {
+	index, err := m.raft.Read(ctx)
+	if err != nil || m.storage.state.Wait(ctx, index) != nil {
 		return // the node is stopping
 	}
 	var token uint64
 	var remaining time.Duration
 	var isCreator bool
-	n.state.View(func(t *locktable.Table) {
+	m.storage.state.View(func(t *locktable.Table) {
 		token = t.Counter()
 		remaining = t.EmbargoLeft()
-		isCreator = incarnation.CreatedBy(t, &n.id)
+		isCreator = incarnation.CreatedBy(t, &m.storage.id)
 	})
-	if token < n.config.TokenFloor {
-		n.log.Warn(
+	if token < m.config.TokenFloor {
+		m.log.Warn(
 			"--token-floor has no effect on an existing cluster; to raise the tokens, restore a snapshot with it",
-			slog.Uint64("token_floor", n.config.TokenFloor),
+			slog.Uint64("token_floor", m.config.TokenFloor),
 			slog.Uint64("newest_token", token),
 		)
 	}
 	switch {
-	case !n.config.NoWait && remaining > 0:
-		n.log.Warn("the cluster was restored and grants no locks until an operator runs lockd cluster end-wait, "+
+	case !m.config.NoWait && remaining > 0:
+		m.log.Warn("the cluster was restored and grants no locks until an operator runs lockd cluster end-wait, "+
 			"or the embargo ends; run it once no client relies on a lock of the old cluster",
 			slog.Duration("remaining", remaining))
-	case !n.config.NoWait:
+	case !m.config.NoWait:
 	case remaining == 0:
-		n.log.Warn("--no-wait is set and no wait remains; remove it, or it ends the wait when this node is restored")
+		m.log.Warn("--no-wait is set and no wait remains; remove it, or it ends the wait when this node is restored")
 	case !isCreator:
-		n.log.Warn("--no-wait applies only to the restored node; to end the embargo, run lockd cluster end-wait",
+		m.log.Warn("--no-wait applies only to the restored node; to end the embargo, run lockd cluster end-wait",
 			slog.Duration("remaining", remaining))
 	default:
-		n.endEmbargoAtStart(ctx)
+		m.endEmbargoAtStart(ctx)
 	}
 }
 
 // endEmbargoAtStart retries endEmbargo until it succeeds or ctx is done.
-func (n *node) endEmbargoAtStart(ctx context.Context) {
-	retry := time.NewTicker(time.Second)
-	defer retry.Stop()
+func (m *member) endEmbargoAtStart(ctx context.Context) {
 	for lastLogged := ""; ; {
-		result, err := n.endEmbargo(ctx)
+		result, err := m.endEmbargo(ctx)
 		if err == nil {
-			n.log.Warn("--no-wait has ended the wait after the restore", slog.String("result", result))
-			if n.config.Audit != nil {
-				n.config.Audit(AuditRecord{
-					Time: time.Now(), Address: n.raftAddress, Request: "serve --no-wait", Outcome: "OK",
+			m.log.Warn("--no-wait has ended the wait after the restore", slog.String("result", result))
+			if m.config.Audit != nil {
+				m.config.Audit(AuditRecord{
+					Time: time.Now(), Address: m.cluster.Address, Request: "serve --no-wait", Outcome: "OK",
 					AuditDetails: &AuditDetails{Action: string(CommandEndWait)},
 				})
 			}
@@ -105,11 +111,9 @@ func (n *node) endEmbargoAtStart(ctx context.Context) {
 		}
 		if ctx.Err() == nil && err.Error() != lastLogged {
 			lastLogged = err.Error()
-			n.log.Warn("--no-wait cannot end the embargo yet; retrying", slog.Any("error", err))
+			m.log.Warn("--no-wait cannot end the embargo yet; retrying", slog.Any("error", err))
 		}
-		select {
-		case <-retry.C:
-		case <-ctx.Done():
+		if !sleep.For(ctx, time.Second) {
 			return
 		}
 	}

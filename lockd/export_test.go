@@ -46,7 +46,7 @@ func (d *MemoryDisk) SetHistoryFS(fs historystore.FS) { d.history = fs }
 // HistoryStore returns the durable history of a running node, or nil if it is turned off.
 func (s *Server) HistoryStore() *historystore.Store {
 	n, _ := s.openedNode()
-	return n.history
+	return n.storage.history
 }
 
 // CheckReady returns the error that /ready reports.

@@ -141,8 +141,8 @@ func (c *Config) requiresClientCertificates() bool {
 }
 
 // warnIfExposed logs the ports that an insecure node leaves unprotected.
-func (n *node) warnIfExposed(rules *access.Rules) {
-	for _, f := range n.config.exposedPorts(rules) {
-		n.log.Warn("running with --insecure; see docs/enable-tls.md", slog.String("port", f.problem))
+func (a *accessControl) warnIfExposed(rules *access.Rules) {
+	for _, f := range a.config.exposedPorts(rules) {
+		a.log.Warn("running with --insecure; see docs/enable-tls.md", slog.String("port", f.problem))
 	}
 }

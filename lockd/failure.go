@@ -47,7 +47,7 @@ func (n *node) withAdvice(err error) error {
 // hasPeers reports whether the configuration or the stored state indicates that the cluster has
 // other nodes.
 func (n *node) hasPeers() bool {
-	return n.config.isMultiNode() || (n.state != nil && len(n.state.Mark().Config.Peers()) > 1)
+	return n.config.isMultiNode() || n.storage.memberCount() > 1
 }
 
 // adviceFor returns the remedy for a fatal error, or "" if there is none.

@@ -40,11 +40,11 @@ func (n *node) openGossip(ctx context.Context) error {
 	o := membership.Options{
 		Self: membership.Meta{
 			Peer: membership.Peer{
-				Node:        uint64(n.id.ID),
-				Incarnation: n.id.Incarnation,
+				Node:        uint64(n.storage.id.ID),
+				Incarnation: n.storage.id.Incarnation,
 			},
-			Name:      n.id.Name,
-			Client:    n.advertisedClient(),
+			Name:      n.storage.id.Name,
+			Client:    n.ports.advertisedClient(),
 			Zone:      c.Zone,
 			Build:     shortVersion(),
 			FormatMin: locktable.CommandVersion,
@@ -131,20 +131,20 @@ func (c *Config) keyring() (*membership.Keyring, error) {
 // node is behind on its own probes, because an overloaded node suspects healthy members too.
 func (n *node) onSuspect(m membership.Member) {
 	if n.hasJoined() && n.gossip.Health() == 0 {
-		n.raft.Suspect(peers.RaftID(m.Peer))
+		n.member.raft.Suspect(peers.RaftID(m.Peer))
 	}
 }
 
 // skipRaftSeeds stops gossip from dialing seeds that are Raft ports of members.
-func (n *node) skipRaftSeeds(c raft.Config) {
-	if n.gossip == nil {
+func (m *member) skipRaftSeeds(c raft.Config) {
+	if m.gossip == nil {
 		return
 	}
 	var addresses []string
 	for _, p := range c.Peers() {
 		addresses = append(addresses, p.Address)
 	}
-	n.gossip.SetRaftAddresses(addresses)
+	m.gossip.SetRaftAddresses(addresses)
 }
 
 // shortVersion returns the build version, truncated to fit in the gossip metadata.
@@ -165,7 +165,7 @@ func (n *node) rotateKeys(ctx context.Context, cmd KeyCommand) error {
 	var required []membership.Peer
 	if n.hasJoined() {
 		var err error
-		if required, err = n.cluster.KeyRecipients(ctx); err != nil {
+		if required, err = n.member.cluster.KeyRecipients(ctx); err != nil {
 			return err
 		}
 	} else if clusters, _ := bootstrap.ClustersOf(n.gossip.Members()); len(clusters) > 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/frontend/server/lockhistory"
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/raft"
@@ -22,8 +23,9 @@ const (
 	// minCopyBackoff and maxCopyBackoff bound the time between attempts to copy the history.
 	minCopyBackoff = 250 * time.Millisecond
 	maxCopyBackoff = 8 * time.Second
-	// gapCheckInterval is the time between checks for new gaps in the history.
-	gapCheckInterval = time.Second
+	// gapDelay is the time from a new gap to the copy. A node that is catching up misses records in
+	// bursts, which one copy can then cover.
+	gapDelay = time.Second
 	// copyRequestTimeout allows for the time limit of the other node's disk.
 	copyRequestTimeout = historystore.QueryTimeout + peers.RequestTimeout
 	// copyStallTimeout is the time without data after which a copy no longer delays the removal of
@@ -31,8 +33,16 @@ const (
 	copyStallTimeout = time.Minute
 )
 
-// historyCopy is the progress of copyHistory. It is safe for concurrent use.
-type historyCopy struct {
+// A historyCopier fills the gaps in this node's history from the voters. It is safe for concurrent
+// use.
+type historyCopier struct {
+	storage   *storage
+	service   *lockhistory.Service
+	raft      *raft.Node
+	transport *tcp.Transport
+	directory *peers.Directory
+	log       *slog.Logger
+
 	completed atomic.Pointer[uint64] // the store's Misses before the last complete copy, or nil
 	failure   lastError              // why the last attempt failed
 	// round is the progress of the current or last copy. It is nil at first.
@@ -41,54 +51,60 @@ type historyCopy struct {
 	activeAt atomic.Pointer[time.Time]
 }
 
-func (c *historyCopy) markActive() { c.activeAt.Store(new(time.Now())) }
+func (c *historyCopier) markActive() { c.activeAt.Store(new(time.Now())) }
 
-// isHistoryCopied reports whether the node has copied from every voter since it last missed
+// isComplete reports whether the node has copied from every voter since it last missed
 // records.
-func (n *node) isHistoryCopied() bool {
-	misses := n.historyCopy.completed.Load()
-	return misses != nil && *misses == n.history.Misses()
+func (c *historyCopier) isComplete() bool {
+	misses := c.completed.Load()
+	return misses != nil && *misses == c.storage.history.Misses()
 }
 
-// historyCopyStatus explains why this node may still lack history that a voter has. It returns the
+// status explains why this node may still lack history that a voter has. It returns the
 // empty string if the node has copied the history, or keeps none.
-func (n *node) historyCopyStatus() string {
-	if n.config.HistoryRetention == HistoryOff || n.isHistoryCopied() {
+func (c *historyCopier) status() string {
+	if c.storage.history == nil || c.isComplete() {
 		return ""
 	}
-	if err := n.historyCopy.failure.get(); err != nil {
+	if err := c.failure.get(); err != nil {
 		return strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 	return peers.HistoryCopyInProgress
 }
 
-// historyProgress returns the progress of an unfinished copy, or nil if there is none.
-func (n *node) historyProgress() *peers.HistoryProgress {
-	if !n.hasJoined() || n.historyCopyStatus() == "" {
+// progress returns the progress of an unfinished copy, or nil if there is none.
+func (c *historyCopier) progress() *peers.HistoryProgress {
+	if c.status() == "" {
 		return nil
 	}
-	var progress peers.HistoryProgress
-	if round := n.historyCopy.round.Load(); round != nil && round.misses == n.history.Misses() {
-		progress.Copied = round.copied
+	var p peers.HistoryProgress
+	if round := c.round.Load(); round != nil && round.misses == c.storage.history.Misses() {
+		p.Copied = round.copied
 	}
-	if activeAt := n.historyCopy.activeAt.Load(); activeAt != nil {
-		progress.Stalled = time.Since(*activeAt) >= copyStallTimeout
+	if activeAt := c.activeAt.Load(); activeAt != nil {
+		p.Stalled = time.Since(*activeAt) >= copyStallTimeout
 	}
-	return &progress
+	return &p
 }
 
-// copyHistory fills the gaps in this node's history until ctx is done. It copies after every start,
-// because the node may be new or may have been stopped during a copy, and again whenever the node
-// has missed records.
-func (n *node) copyHistory(ctx context.Context) {
-	if n.history == nil {
+// run copies until ctx is done. It copies after every start, because the node may be new or may
+// have been stopped during a copy, and again whenever the node has missed records.
+func (c *historyCopier) run(ctx context.Context) {
+	if c.storage.history == nil {
 		return
 	}
-	for ctx.Err() == nil {
-		if !n.isHistoryCopied() {
-			n.copyUntilComplete(ctx)
+	for {
+		if !c.isComplete() {
+			c.copyUntilComplete(ctx)
 		}
-		sleep.For(ctx, gapCheckInterval)
+		select {
+		case <-c.storage.history.Missed():
+		case <-ctx.Done():
+			return
+		}
+		if !sleep.For(ctx, gapDelay) {
+			return
+		}
 	}
 }
 
@@ -101,19 +117,19 @@ type copyRound struct {
 
 // copyUntilComplete copies from each other voter. It retries until all of them have responded or
 // ctx is done.
-func (n *node) copyUntilComplete(ctx context.Context) {
-	n.historyCopy.markActive()
-	defer n.historyCopy.activeAt.Store(nil)
+func (c *historyCopier) copyUntilComplete(ctx context.Context) {
+	c.markActive()
+	defer c.activeAt.Store(nil)
 	for backoff, hasWarned := minCopyBackoff, false; ; backoff = min(2*backoff, maxCopyBackoff) {
-		err := n.copyFromVoters(ctx)
-		n.historyCopy.failure.set(err)
+		err := c.copyFromVoters(ctx)
+		c.failure.set(err)
 		if err == nil {
-			n.historyCopy.completed.Store(&n.historyCopy.round.Load().misses)
+			c.completed.Store(&c.round.Load().misses)
 			return
 		}
 		if backoff == maxCopyBackoff && !hasWarned && ctx.Err() == nil {
 			hasWarned = true
-			n.log.Warn("history copy is incomplete; retrying", slog.Any("error", err))
+			c.log.Warn("history copy is incomplete; retrying", slog.Any("error", err))
 		}
 		if !sleep.For(ctx, backoff) {
 			return
@@ -123,40 +139,40 @@ func (n *node) copyUntilComplete(ctx context.Context) {
 
 // copyFromVoters copies the history of the voters that are not in the current round, and adds them
 // to it.
-func (n *node) copyFromVoters(ctx context.Context) error {
+func (c *historyCopier) copyFromVoters(ctx context.Context) error {
 	// Catch up first, because that can cause gaps, and because a new node has no configuration yet.
-	index, err := n.raft.Read(ctx)
+	index, err := c.raft.Read(ctx)
 	if err == nil {
-		err = n.state.Wait(ctx, index)
+		err = c.storage.state.Wait(ctx, index)
 	}
 	if err != nil {
 		return fmt.Errorf("wait for the leader: %w", err)
 	}
-	round := n.historyCopy.round.Load()
-	if misses := n.history.Misses(); round == nil || misses != round.misses {
-		round = &copyRound{misses, []raft.PeerID{n.peerID}}
-		n.historyCopy.round.Store(round)
+	round := c.round.Load()
+	if misses := c.storage.history.Misses(); round == nil || misses != round.misses {
+		round = &copyRound{misses, []raft.PeerID{c.storage.peerID}}
+		c.round.Store(round)
 	}
-	status, _, err := n.raft.Status(ctx)
+	s, _, err := c.raft.Status(ctx)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	// The voters are in the order of their promotion, so original records come before copies.
-	for _, voter := range status.Config.Voters {
+	for _, voter := range s.Config.Voters {
 		if slices.Contains(round.copied, voter.ID) {
 			continue
 		}
-		start, name := time.Now(), n.directory.Name(voter.ID)
-		written, err := n.clients.History().CopyFrom(ctx, peerHistory{n.transport, voter.Address, &n.historyCopy})
+		start, name := time.Now(), c.directory.Name(voter.ID)
+		written, err := c.service.CopyFrom(ctx, peerHistory{c.transport, voter.Address, c})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("copy from %s: %w", name, err))
 			continue
 		}
 		round = &copyRound{round.misses, append(slices.Clone(round.copied), voter.ID)}
-		n.historyCopy.round.Store(round)
+		c.round.Store(round)
 		if written > 0 {
-			n.log.Info("copied missing history", slog.String("from", name), slog.Int64("bytes", written),
+			c.log.Info("copied missing history", slog.String("from", name), slog.Int64("bytes", written),
 				slog.Duration("took", time.Since(start)))
 		}
 	}
@@ -167,7 +183,7 @@ func (n *node) copyFromVoters(ctx context.Context) error {
 type peerHistory struct {
 	transport *tcp.Transport
 	address   string
-	progress  *historyCopy
+	copier    *historyCopier
 }
 
 func (p peerHistory) Catalog(ctx context.Context, after string) (c historystore.Catalog, err error) {
@@ -182,7 +198,7 @@ func (p peerHistory) Catalog(ctx context.Context, after string) (c historystore.
 func (p peerHistory) ReadFile(ctx context.Context, name string, offset int64) ([]byte, error) {
 	data, err := p.call(ctx, &peers.HistoryCopyRequest{File: name, Offset: offset})
 	if err == nil {
-		p.progress.markActive()
+		p.copier.markActive()
 	}
 	return data, err
 }
@@ -196,14 +212,16 @@ func (p peerHistory) call(ctx context.Context, req *peers.HistoryCopyRequest) ([
 
 // handleHistoryCopy serves the history files to another member. Like the log, they are not subject
 // to access rules, which the member applies to its own clients.
-func (n *node) handleHistoryCopy(ctx context.Context, from tcp.Caller, req *peers.HistoryCopyRequest) ([]byte, error) {
-	if err := n.checkHistoryCaller(ctx, from); err != nil {
+func (m *member) handleHistoryCopy(
+	ctx context.Context, from tcp.Caller, req *peers.HistoryCopyRequest,
+) ([]byte, error) {
+	if err := m.checkHistoryCaller(ctx, from); err != nil {
 		return nil, err
 	}
 	if req.File != "" {
-		return n.clients.History().ReadFile(ctx, req.File, req.Offset)
+		return m.clients.History().ReadFile(ctx, req.File, req.Offset)
 	}
-	catalog, err := n.clients.History().Catalog(ctx, req.After)
+	catalog, err := m.clients.History().Catalog(ctx, req.After)
 	if err != nil {
 		return nil, err
 	}

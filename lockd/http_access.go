@@ -3,7 +3,6 @@ package lockd
 import (
 	"errors"
 	"net/http"
-	"net/netip"
 	"strings"
 
 	"github.com/lockd/lockd/internal/frontend/admin"
@@ -19,10 +18,10 @@ import (
 // exception and always applies the rules.
 func (n *node) handler() http.Handler {
 	h := n.adminHandler()
-	if n.access != nil {
+	if n.access.hasRules() {
 		unguarded := h
-		guarded := admin.Authorize(h, n.authorize)
-		trustLoopback := n.trustsLoopback()
+		guarded := admin.Authorize(h, n.access.authorize)
+		trustLoopback := n.ports.trustsLoopback()
 		h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if (trustLoopback && admin.IsLocal(r)) || n.isLocalInit(r) {
 				unguarded.ServeHTTP(w, r)
@@ -32,7 +31,7 @@ func (n *node) handler() http.Handler {
 		})
 	}
 	publicURLs, _ := admin.ParsePublicURLs(n.config.HTTPPublicURLs) // Config.Validate reports the error
-	h = admin.ProtectFromBrowsers(n.requireProtection(n.withAPI(h)), n.isOwnHost, publicURLs...)
+	h = admin.ProtectFromBrowsers(n.requireProtection(n.withAPI(h)), n.ports.isOwnHost, publicURLs...)
 	h = admin.SupportProxies(n.auditHTTP(h), publicURLs)
 	if n.config.NoLoopbackTrust {
 		h = admin.DistrustLoopback(h)
@@ -52,11 +51,11 @@ func (n *node) isLocalInit(r *http.Request) bool {
 // probes, metrics and local requests. In a transitional TLS mode, it records the other requests
 // instead of rejecting them.
 func (n *node) requireProtection(h http.Handler) http.Handler {
-	usesTLS, mode := n.httpUsesTLS(), n.config.TLSMode
+	usesTLS, mode := n.ports.httpUsesTLS(), n.config.TLSMode
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		isScrape := r.URL.Path == "/metrics" // any access rules still apply
-		isTrusted := (n.access == nil && admin.IsLocal(r)) || n.isLocalInit(r)
-		if admin.IsProbe(r) || (isScrape && n.access == nil) || isTrusted {
+		isTrusted := (!n.access.hasRules() && admin.IsLocal(r)) || n.isLocalInit(r)
+		if admin.IsProbe(r) || (isScrape && !n.access.hasRules()) || isTrusted {
 			h.ServeHTTP(w, r)
 			return
 		}
@@ -70,12 +69,12 @@ func (n *node) requireProtection(h http.Handler) http.Handler {
 		switch {
 		case !mode.isTransitional():
 		case lacksTLS:
-			n.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksTLS)
-		case needsIdentity && requiresCertificates(n.config.ClientTLS) && !n.isAuthenticated(r):
-			n.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksCertificate)
+			n.ports.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksTLS)
+		case needsIdentity && requiresCertificates(n.config.ClientTLS) && !n.access.isAuthenticated(r):
+			n.ports.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksCertificate)
 		}
 		if needsIdentity && !strings.HasPrefix(r.URL.Path, httpapi.Prefix) { // the API has its own error format
-			if err := n.checkAuthenticated(r); err != nil {
+			if err := n.access.checkAuthenticated(r); err != nil {
 				admin.Deny(w, err, http.StatusUnauthorized)
 				return
 			}
@@ -86,13 +85,13 @@ func (n *node) requireProtection(h http.Handler) http.Handler {
 
 // checkAuthenticated returns an error if a request lacks the certificate or credential that the
 // node requires.
-func (n *node) checkAuthenticated(r *http.Request) error {
+func (a *accessControl) checkAuthenticated(r *http.Request) error {
 	switch {
-	case n.isAuthenticated(r) || n.config.admitsAnonymousHTTP():
+	case a.isAuthenticated(r) || a.config.admitsAnonymousHTTP():
 		return nil
-	case n.access != nil:
+	case a.file != nil:
 		return errors.New("client certificate or credential required")
-	case n.httpUsesTLS() && requiresCertificates(n.config.ClientTLS):
+	case a.ports.httpUsesTLS() && requiresCertificates(a.config.ClientTLS):
 		return errors.New("client certificate required")
 	}
 	return errors.New("this node cannot authenticate callers, so it serves only probes and metrics, unless a " +
@@ -113,67 +112,45 @@ func (c *Config) acceptsPlaintextHTTP() bool {
 
 // isAuthenticated reports whether a request is local or has a verified certificate or a credential.
 // The access rules verify the credential.
-func (n *node) isAuthenticated(r *http.Request) bool {
+func (a *accessControl) isAuthenticated(r *http.Request) bool {
 	_, hasCredential := httpinput.Credential(r.Header)
-	hasCredential = hasCredential && n.access != nil
+	hasCredential = hasCredential && a.file != nil
 	if hasCredential || admin.IsLocal(r) || len(certificateNames(r)) > 0 {
 		return true
 	}
 	// With RequireAnyClientCert, the program that embeds lockd has verified the certificate.
 	hasCertificate := r.TLS != nil && len(r.TLS.PeerCertificates) > 0
-	return hasCertificate && (n.config.requiresClientCertificates() || n.hasNodeCertificate(r))
-}
-
-// httpUsesTLS reports whether the HTTP port accepts TLS. A port that trusts loopback has no use for
-// it.
-func (n *node) httpUsesTLS() bool { return n.config.ClientTLS != nil && !n.trustsLoopback() }
-
-// reportedHTTP returns the HTTP address for Status responses on the client port. The address starts
-// with https:// if the port requires TLS, so that the CLI never falls back to plaintext.
-func (n *node) reportedHTTP() string {
-	switch {
-	case n.httpListener == nil:
-		return Off
-	case n.httpUsesTLS() && !n.config.acceptsPlaintextHTTP():
-		return "https://" + n.listenAddresses().HTTP
-	}
-	return n.listenAddresses().HTTP
-}
-
-// trustsLoopback reports whether the HTTP port listens only on loopback and trusts local requests.
-func (n *node) trustsLoopback() bool {
-	addr, err := netip.ParseAddrPort(n.httpListener.Addr().String())
-	return err == nil && addr.Addr().Unmap().IsLoopback() && !n.config.NoLoopbackTrust
+	return hasCertificate && (a.config.requiresClientCertificates() || a.hasNodeCertificate(r))
 }
 
 // identify authenticates an HTTP request by its bearer credential or client certificate.
-func (n *node) identify(r *http.Request) (*access.Identity, error) {
+func (a *accessControl) identify(r *http.Request) (*access.Identity, error) {
 	var auth access.AuthInfo
 	if credential, ok := httpinput.Credential(r.Header); ok {
 		hash := access.HashOf([]byte(credential))
 		auth.Credential = &hash
 	}
 	auth.Names = certificateNames(r)
-	return n.access.Rules().Identify(auth)
+	return a.file.Rules().Identify(auth)
 }
 
 // identifyAdmin is like identify, but a node certificate that the rules do not list may administer
 // the cluster. Backups and commands on a node's host rely on that. It adds no privilege, because
 // the node's key already gives full control over the Raft port.
-func (n *node) identifyAdmin(r *http.Request) (*access.Identity, error) {
-	identity, err := n.identify(r)
+func (a *accessControl) identifyAdmin(r *http.Request) (*access.Identity, error) {
+	identity, err := a.identify(r)
 	if err != nil || identity.Name != access.Anonymous {
 		return identity, err
 	}
-	if n.hasNodeCertificate(r) {
+	if a.hasNodeCertificate(r) {
 		return access.NodeIdentity(), nil
 	}
 	return identity, nil
 }
 
-func (n *node) hasNodeCertificate(r *http.Request) bool {
+func (a *accessControl) hasNodeCertificate(r *http.Request) bool {
 	hasCertificate := r.TLS != nil && len(r.TLS.PeerCertificates) > 0
-	return hasCertificate && n.config.CheckNode != nil && n.config.CheckNode(*r.TLS) == nil
+	return hasCertificate && a.config.CheckNode != nil && a.config.CheckNode(*r.TLS) == nil
 }
 
 // certificateNames returns the names in the verified client certificate of a request, if any.
@@ -189,8 +166,8 @@ func certificateNames(r *http.Request) []string {
 //
 // Every endpoint requires the admin permission, except that permission to see all locks is
 // sufficient for /metrics. A metrics scraper therefore needs no permission to change the cluster.
-func (n *node) authorize(r *http.Request) (authenticated bool, err error) {
-	identity, err := n.identifyAdmin(r)
+func (a *accessControl) authorize(r *http.Request) (authenticated bool, err error) {
+	identity, err := a.identifyAdmin(r)
 	if err != nil {
 		return false, err
 	}

@@ -13,9 +13,7 @@ import (
 // peerName returns the name of a node from the directory or from gossip, or its ID if the name is
 // unknown. Gossip has the name before the directory's first probe of that node has succeeded.
 func (n *node) peerName(id raft.PeerID) string {
-	select {
-	case <-n.opened:
-	default:
+	if !n.hasOpened() {
 		return id.String()
 	}
 	if n.gossip != nil {

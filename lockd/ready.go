@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/internal/cluster"
 )
 
 // checkReady returns nil if the node can serve requests, and otherwise the reason why it cannot.
@@ -14,55 +14,59 @@ func (n *node) checkReady(ctx context.Context) error {
 	if !n.hasJoined() {
 		return errors.Join(errJoining, n.joinError())
 	}
-	if err := n.cluster.UpgradeError(); err != nil {
+	return n.member.checkReady(ctx)
+}
+
+func (m *member) checkReady(ctx context.Context) error {
+	if err := m.cluster.UpgradeError(); err != nil {
 		return err
 	}
-	if n.role.Current().Leader.IsZero() {
-		if err := n.monitor.Rejection(); err != nil {
+	if !m.tracker.Current().HasLeader() {
+		if err := m.monitor.Rejection(); err != nil {
 			return fmt.Errorf("the leader has not admitted this node: %w", err)
 		}
-		return n.cluster.NoLeaderError(ctx)
+		return m.cluster.NoLeaderError(ctx)
 	}
-	if _, err := n.raft.Read(ctx); err != nil {
-		return errors.Join(n.stallError(), fmt.Errorf("leader did not confirm its leadership: %w", err))
+	if _, err := m.raft.Read(ctx); err != nil {
+		return errors.Join(m.stallError(), fmt.Errorf("leader did not confirm its leadership: %w", err))
 	}
-	if err := n.clients.AwaitLink(ctx); err != nil {
+	if err := m.clients.AwaitLink(ctx); err != nil {
 		return err
 	}
-	return n.awaitVersion(ctx)
+	return m.awaitVersion(ctx)
 }
 
 // awaitVersion blocks until the cluster has a version at which this node serves clients.
-func (n *node) awaitVersion(ctx context.Context) error {
+func (m *member) awaitVersion(ctx context.Context) error {
 	select {
-	case <-n.upgraded:
+	case <-m.upgraded:
 		return nil
 	case <-ctx.Done():
-		return n.cluster.PendingUpgradeError()
+		return m.cluster.PendingUpgradeError()
 	}
 }
 
 // awaitReady calls Config.Ready once the node has applied the entries that the leader had
 // committed, has a supported cluster version, and has tried to connect to the leader. A blocked
 // port must not make a service manager wait forever.
-func (n *node) awaitReady(ctx context.Context) {
-	if _, err := n.raft.Read(ctx); err != nil {
+func (m *member) awaitReady(ctx context.Context, addresses Addresses) {
+	if _, err := m.raft.Read(ctx); err != nil {
 		return // awaitFailure reports the error
 	}
 	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
-	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
-	if !n.cluster.AwaitVersion(ctx) {
+	_ = m.tracker.WaitTimeout(ctx, m.config.ElectionTimeout, cluster.State.HasLeader)
+	if !m.cluster.AwaitVersion(ctx) {
 		return
 	}
-	close(n.upgraded)
-	err := n.clients.AwaitLink(ctx)
+	close(m.upgraded)
+	err := m.clients.AwaitLink(ctx)
 	if ctx.Err() != nil {
 		return
 	}
 	if err != nil {
-		n.log.Warn("node has started, but is not ready", slog.Any("error", err))
+		m.log.Warn("node has started, but is not ready", slog.Any("error", err))
 	}
-	if n.config.Ready != nil {
-		n.config.Ready(n.listenAddresses())
+	if m.config.Ready != nil {
+		m.config.Ready(addresses)
 	}
 }

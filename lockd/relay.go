@@ -2,8 +2,8 @@ package lockd
 
 import (
 	"fmt"
-	"sync/atomic"
 
+	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/relay"
 )
@@ -26,22 +26,15 @@ func (r Relay) validate() error {
 	return fmt.Errorf("Relay %q must be auto, on or off", string(r))
 }
 
-// relayPolicy decides which members the leader must contact directly. Voters are contacted directly
-// unless the mode is RelayOn, because commits wait for them.
-type relayPolicy struct {
-	mode   Relay
-	config atomic.Pointer[raft.Config]
-}
-
-func (r *relayPolicy) isDirect(id raft.PeerID) bool {
-	c := r.config.Load()
-	return c == nil || (r.mode != RelayOn && c.IsVoter(id))
-}
-
-// options returns the options of the relay transport.
-func (r *relayPolicy) options(self raft.PeerID, seed uint64, c *Config) relay.Options {
-	o := relay.Options{Self: self, Seed: seed, Heartbeat: c.Heartbeat, Direct: r.isDirect}
-	switch r.mode {
+// relayOptions returns the options of the relay transport. Voters are contacted directly unless the
+// mode is RelayOn, because commits wait for them.
+func (c *Config) relayOptions(self raft.PeerID, seed uint64, tracker *cluster.Tracker) relay.Options {
+	isDirect := func(id raft.PeerID) bool {
+		members := tracker.Current().Members
+		return len(members.Voters) == 0 || (c.Relay != RelayOn && members.IsVoter(id))
+	}
+	o := relay.Options{Self: self, Seed: seed, Heartbeat: c.Heartbeat, Direct: isDirect}
+	switch c.Relay {
 	case "", RelayAuto:
 	case RelayOn:
 		o.Fewest = 1 // minimum cluster size for relaying

@@ -29,14 +29,14 @@ func hasLostWrites(err error) bool {
 // says so. The next start could not find that out by itself, because only a leader knows what the
 // node has acknowledged, and only while it runs. A rejected clone lacks the writes of the process
 // that keeps running.
-func (n *node) retireIfNeeded(cause error) error {
-	if (!hasLostWrites(cause) && !errors.Is(cause, ErrClone)) || !n.id.Bootstrapped {
+func (s *storage) retireIfNeeded(cause error) error {
+	if (!hasLostWrites(cause) && !errors.Is(cause, ErrClone)) || !s.id.Bootstrapped {
 		return nil
 	}
-	id, err := n.nodeStore.Load()
+	id, err := s.nodeStore.Load()
 	if err == nil && id.Retired == "" {
 		id.Retired = cause.Error()
-		err = n.nodeStore.Save(id)
+		err = s.nodeStore.Save(id)
 	}
 	if err != nil {
 		return fmt.Errorf("record that this node must not vote again: %w", err)
@@ -44,19 +44,19 @@ func (n *node) retireIfNeeded(cause error) error {
 	return nil
 }
 
-// awaitFailure stops the node if Raft fails. A supervisor restarts a node as soon as it exits, so a
+// awaitFailure calls fail if Raft fails. A supervisor restarts a node as soon as it exits, so a
 // node that must retire keeps running, without Raft, until it has recorded that.
-func (n *node) awaitFailure(ctx context.Context) {
+func (m *member) awaitFailure(ctx context.Context, fail func(error)) {
 	const retryInterval = 10 * time.Second
 	select {
 	case <-ctx.Done():
 		return
-	case <-n.raft.Done():
+	case <-m.raft.Done():
 	}
-	cause := n.raft.Err()
-	defer n.fail(cause)
-	for err := n.retireIfNeeded(cause); err != nil; err = n.retireIfNeeded(cause) {
-		n.log.Error("do not restart this node with its data directory", slog.Any("error", errors.Join(cause, err)))
+	cause := m.raft.Err()
+	defer fail(cause)
+	for err := m.storage.retireIfNeeded(cause); err != nil; err = m.storage.retireIfNeeded(cause) {
+		m.log.Error("do not restart this node with its data directory", slog.Any("error", errors.Join(cause, err)))
 		if !sleep.For(ctx, retryInterval) {
 			return
 		}

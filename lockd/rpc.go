@@ -29,12 +29,13 @@ func (n *node) dispatchPeerRequest(
 	req *peers.Request,
 ) (resp peers.Response, err error) {
 	isReach := req.Reach != nil || !req.TestLink.IsZero()
+	isHistory := req.History != nil || req.HistoryCopy != nil
 	switch {
 	case req.Prepare != nil, !req.Active.IsZero():
-		resp, err = n.participant.HandleRequest(from, req)
+		resp, err = n.joiner.participant.HandleRequest(from, req)
 	case req.Invite != "":
 		if !n.hasJoined() {
-			n.finder.HandleInvite(from, req.Invite)
+			n.joiner.finder.HandleInvite(from, req.Invite)
 		}
 	case req.Command != nil, req.Health, req.NewAddress != "":
 		if !n.hasJoined() && req.Health {
@@ -43,22 +44,22 @@ func (n *node) dispatchPeerRequest(
 		if !n.hasJoined() {
 			return resp, errJoining
 		}
-		resp, err = n.cluster.HandleRequest(ctx, from, req)
-	case (req.Locate || req.Join || req.Shutdown || isReach) && !n.hasJoined():
+		resp, err = n.member.cluster.HandleRequest(ctx, from, req)
+	case (req.Locate || req.Join || req.Shutdown || isReach || isHistory) && !n.hasJoined():
 		err = errJoining
 	case isReach:
-		resp, err = n.cluster.HandleReach(ctx, from, req)
+		resp, err = n.member.cluster.HandleReach(ctx, from, req)
 	case req.Locate:
 		resp.Info = n.nodeInfo()
-		resp.Location, err = n.cluster.Locate(ctx, n.config.ClusterName)
+		resp.Location, err = n.member.cluster.Locate(ctx, n.config.ClusterName)
 	case req.Join:
-		err = n.cluster.HandleJoin(ctx, from)
+		err = n.member.cluster.HandleJoin(ctx, from)
 	case req.History != nil:
-		resp.History, err = n.handleHistoryRequest(ctx, from, req.History)
+		resp.History, err = n.member.handleHistoryRequest(ctx, from, req.History)
 	case req.HistoryCopy != nil:
-		resp.History, err = n.handleHistoryCopy(ctx, from, req.HistoryCopy)
+		resp.History, err = n.member.handleHistoryCopy(ctx, from, req.HistoryCopy)
 	case req.Shutdown:
-		resp.Info, resp.Shutdown = n.nodeInfo(), n.cluster.ShutdownStatus(ctx)
+		resp.Info, resp.Shutdown = n.nodeInfo(), n.member.cluster.ShutdownStatus(ctx)
 	case req.Info:
 		resp.Info = n.nodeInfo()
 	default:

@@ -121,7 +121,7 @@ func (s *Server) Addresses() Addresses {
 	if err != nil {
 		return Addresses{}
 	}
-	return n.listenAddresses()
+	return n.ports.listenAddresses()
 }
 
 // Status returns the current status of the node. It blocks for at most one iteration of the Raft
@@ -148,5 +148,5 @@ func (s *Server) TransferLeadership(ctx context.Context) error {
 	if !n.hasJoined() {
 		return errJoining
 	}
-	return n.transferLeadership(ctx)
+	return n.member.transferLeadership(ctx)
 }

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
-	"github.com/lockd/lockd/raft"
 )
 
 // A BootstrapRecord stores, outside the data directories, whether a cluster has been created. All
@@ -42,53 +42,8 @@ func (s *Server) Init(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = n.initCluster(ctx)
+	_, err = n.joiner.initCluster(ctx)
 	return err
-}
-
-// Timing of the retries of an init request that competes with an automatic creation.
-const (
-	initRetryPeriod   = 20 * time.Second
-	initRetryInterval = 500 * time.Millisecond
-)
-
-// initCluster serves an init request, and returns a description of the result.
-func (n *node) initCluster(ctx context.Context) (string, error) {
-	deadline := time.Now().Add(initRetryPeriod)
-	for {
-		err := n.requestCluster(ctx)
-		switch {
-		case err == nil:
-			return "cluster created", nil
-		case n.config.BootstrapRecord == nil || time.Now().After(deadline):
-			return "", err
-		}
-		select {
-		case <-n.joined:
-			return "cluster already exists", nil
-		case <-ctx.Done():
-			return "", err
-		case <-time.After(initRetryInterval):
-		}
-	}
-}
-
-func (n *node) requestCluster(ctx context.Context) error {
-	if n.hasJoined() {
-		return bootstrap.ErrHasCluster
-	}
-	n.initRequested.Store(true)
-	return n.initRequests.Create(ctx, n.joined)
-}
-
-// initAdvice returns the error text for the clients of a node that waits for Init, or "" once Init
-// has been called.
-func (n *node) initAdvice() string {
-	if n.initRequested.Load() {
-		return ""
-	}
-	return "the node has no cluster, because its data directory is empty: mount its volume and restart it, " +
-		`or run "lockd cluster init" on its host if this is a new installation`
 }
 
 // Join searches for a cluster at a gossip or Raft address, in the format of membership.ParseSeed.
@@ -114,48 +69,36 @@ func (n *node) joinSeed(ctx context.Context, text string) (string, error) {
 		return "", errNoGossip
 	}
 	wasJoined := n.hasJoined()
-	if err := n.bootstrapErr.get(); !wasJoined && errors.Is(err, bootstrap.ErrRestoreBlocked) {
+	if err := n.joiner.lastErr.get(); !wasJoined && errors.Is(err, bootstrap.ErrRestoreBlocked) {
 		return "", err
 	}
-	n.finder.AddSeed(seed)
+	n.joiner.finder.AddSeed(seed)
 	gossipErr := n.gossip.Join(ctx, seed)
-	if gossipErr != nil && (wasJoined || !n.joinsWithin(ctx, raftSeedTimeout)) {
+	if gossipErr != nil && (wasJoined || !n.joiner.joinsWithin(ctx, raftSeedTimeout)) {
 		return "", peers.WithCode(CodeSeedUnreachable, fmt.Errorf("no node responded at that address: %w", gossipErr))
 	}
 	if wasJoined {
-		return n.cluster.ConfirmMembership(ctx, "already a member of cluster %x")
+		return n.member.cluster.ConfirmMembership(ctx, "already a member of cluster %x")
 	}
 	if clusters, _ := bootstrap.ClustersOf(n.gossip.Members()); len(clusters) == 0 && gossipErr == nil {
 		return "", errors.New("the node at that address has no cluster either; the nodes are now connected, " +
 			"so run \"lockd cluster init\" on one of them to create a cluster")
 	}
 	select {
-	case <-n.joined:
+	case <-n.joiner.joined:
 	case <-ctx.Done():
-		return "", errors.Join(context.Cause(ctx), n.bootstrapErr.get())
+		return "", errors.Join(context.Cause(ctx), n.joiner.lastErr.get())
 	}
-	if err := n.role.Wait(ctx, func(state raft.SoftState) bool { return state.Config > 0 }); err != nil {
+	if err := n.member.tracker.Wait(ctx, func(s cluster.State) bool { return s.Config > 0 }); err != nil {
 		return "", fmt.Errorf("found cluster %x, but its leader has not admitted this node yet: %w",
-			n.id.Cluster(), err)
+			n.storage.id.Cluster(), err)
 	}
-	return n.cluster.ConfirmMembership(ctx, "now a member of cluster %x")
+	return n.member.cluster.ConfirmMembership(ctx, "now a member of cluster %x")
 }
 
 // raftSeedTimeout is how long Join waits for a cluster to be found at an address that is not a
 // gossip port. The bootstrap probes Raft ports once per second.
 const raftSeedTimeout = 2 * time.Second
-
-// joinsWithin reports whether the node finds its cluster before the timeout.
-func (n *node) joinsWithin(ctx context.Context, timeout time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	select {
-	case <-n.joined:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // A ClusterCommand is an admin command that changes cluster membership or leadership. See
 // [Server.Execute].
@@ -234,14 +177,18 @@ func (n *node) execute(ctx context.Context, cmd ClusterCommand) (string, error) 
 	if !n.hasJoined() {
 		return "", errJoining
 	}
-	return n.cluster.Execute(ctx, cmd)
+	return n.member.cluster.Execute(ctx, cmd)
 }
 
 func (n *node) health(ctx context.Context) (*ClusterHealth, error) {
 	if !n.hasJoined() {
 		return nil, errJoining
 	}
-	h, err := n.cluster.Report(ctx)
+	return n.member.health(ctx)
+}
+
+func (m *member) health(ctx context.Context) (*ClusterHealth, error) {
+	h, err := m.cluster.Report(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -249,7 +196,7 @@ func (n *node) health(ctx context.Context) (*ClusterHealth, error) {
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
 	if !slices.ContainsFunc(h.Servers, func(s ServerHealth) bool { return !s.Fit }) {
-		if err := n.awaitVersion(ctx); err != nil {
+		if err := m.awaitVersion(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -49,19 +49,33 @@ func (n *node) writeDatedSnapshot(ctx context.Context, w io.Writer) error {
 	return checkpoint.WriteDated(w, time.Now, func(stream io.Writer) error { return n.writeSnapshot(ctx, stream) })
 }
 
-// catchUp waits until the node has applied every entry that was committed before the call.
+func (n *node) writeSnapshot(ctx context.Context, w io.Writer) error {
+	if !n.hasJoined() {
+		return errJoining
+	}
+	_, err := n.storage.state.Save(ctx, w)
+	return err
+}
+
+var errStaleWhileJoining = fmt.Errorf("%w: %w", ErrStale, errJoining)
+
 func (n *node) catchUp(ctx context.Context) error {
 	if !n.hasJoined() {
-		return fmt.Errorf("%w: %w", ErrStale, errJoining)
+		return errStaleWhileJoining
 	}
-	if err := n.cluster.Removal(); err != nil {
+	return n.member.catchUp(ctx)
+}
+
+// catchUp waits until the node has applied every entry that was committed before the call.
+func (m *member) catchUp(ctx context.Context) error {
+	if err := m.cluster.Removal(); err != nil {
 		return fmt.Errorf("%w: %w", ErrStale, err)
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	index, err := n.raft.Read(waitCtx)
+	index, err := m.raft.Read(waitCtx)
 	if err == nil {
-		err = n.state.Wait(waitCtx, index) // Read returns before the entries are applied
+		err = m.storage.state.Wait(waitCtx, index) // Read returns before the entries are applied
 	}
 	switch {
 	case err == nil:
@@ -70,10 +84,10 @@ func (n *node) catchUp(ctx context.Context) error {
 		return context.Cause(ctx)
 	case waitCtx.Err() == nil:
 		return err
-	case !n.role.Current().Leader.IsZero():
+	case m.tracker.Current().HasLeader():
 		return fmt.Errorf("%w: it has not caught up with a confirmed leader within %v", ErrStale, catchUpTimeout)
 	}
 	ctx, cancel = context.WithTimeout(ctx, diagnosisTimeout)
 	defer cancel()
-	return fmt.Errorf("%w: %w", ErrStale, n.cluster.NoLeaderError(ctx))
+	return fmt.Errorf("%w: %w", ErrStale, m.cluster.NoLeaderError(ctx))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
@@ -12,46 +11,6 @@ import (
 	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
-
-var errJoining = errors.New("node has not joined a cluster yet")
-
-// lastError stores the most recent error. It is safe for concurrent use.
-type lastError struct {
-	mu  sync.Mutex // guards err
-	err error
-}
-
-func (e *lastError) set(err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.err = err
-}
-
-func (e *lastError) get() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.err
-}
-
-// hasOpened reports whether open has completed, after which the listeners and n.gossip are safe to
-// read.
-func (n *node) hasOpened() bool {
-	select {
-	case <-n.opened:
-		return true
-	default:
-		return false
-	}
-}
-
-func (n *node) hasJoined() bool {
-	select {
-	case <-n.joined:
-		return true
-	default:
-		return false
-	}
-}
 
 // NodeStatus describes a node and its view of the cluster. It is the response of /status.
 type NodeStatus struct {
@@ -158,11 +117,11 @@ type DiskState struct {
 // status implements Server.Status.
 func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	s := NodeStatus{Node: n.config.Name, Version: version(), Started: n.startTime, Role: "starting"}
-	s.TLS = n.tlsStatus()
+	s.TLS = n.ports.tlsStatus()
 	s.Mismatches = n.mismatches()
-	s.ReloadError = n.reloadError()
+	s.ReloadError = n.config.reloadError()
 	if n.hasOpened() {
-		s.Client = n.advertisedClient()
+		s.Client = n.ports.advertisedClient()
 	}
 	if !n.hasJoined() {
 		for _, m := range n.config.InitialCluster {
@@ -174,11 +133,16 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 		}
 		return s, nil
 	}
-	s.ID, s.Cluster = n.id.Peer().String(), fmt.Sprintf("%x", n.id.Cluster())
-	if err := n.monitor.Conflict(); err != nil {
+	return n.member.completeStatus(ctx, s)
+}
+
+// completeStatus adds the state of the cluster and of the member's components to s.
+func (m *member) completeStatus(ctx context.Context, s NodeStatus) (NodeStatus, error) {
+	s.ID, s.Cluster = m.storage.id.Peer().String(), fmt.Sprintf("%x", m.storage.id.Cluster())
+	if err := m.monitor.Conflict(); err != nil {
 		s.Conflict = err.Error()
 	}
-	raftStatus, applied, err := n.raft.Status(ctx)
+	raftStatus, applied, err := m.raft.Status(ctx)
 	if err != nil {
 		return NodeStatus{}, err
 	}
@@ -187,19 +151,19 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	}
 	s.Role = roleName(raftStatus)
 	s.Term = uint64(raftStatus.Term)
-	s.Leader = n.directory.Name(raftStatus.Leader)
+	s.Leader = m.directory.Name(raftStatus.Leader)
 	s.Applied, s.Commit = uint64(applied), uint64(raftStatus.Commit)
-	s.Nodes, s.Disk = n.nodeStates(raftStatus), n.diskState()
-	if err := n.cluster.Removal(); err != nil {
+	s.Nodes, s.Disk = m.nodeStates(raftStatus), m.diskState()
+	if err := m.cluster.Removal(); err != nil {
 		s.Removed = err.Error()
 	}
-	lead := n.tokenLead()
+	lead := m.storage.tokenLead()
 	s.TokensAhead, s.TokenFloor = lead.Duration.Milliseconds(), lead.Floor
-	s.HeldBackBy, s.Budgets = n.cluster.UpgradeBlockers(), n.budgets()
-	n.state.View(func(t *locktable.Table) {
+	s.HeldBackBy, s.Budgets = m.cluster.UpgradeBlockers(), m.budgets()
+	m.storage.state.View(func(t *locktable.Table) {
 		incarnation, embargo := t.Incarnation()
 		s.GrantsIn = max(embargo-t.Clock(), 0).Milliseconds()
-		s.State = StateSize{Bytes: uint64(t.Size()), Max: n.budget.Limit()}
+		s.State = StateSize{Bytes: uint64(t.Size()), Max: m.storage.budget.Limit()}
 		s.ClusterVersion = t.Version()
 		s.Incarnation, s.Clock = fmt.Sprintf("%x", incarnation), t.Clock().String()
 		s.Locks, s.Sessions, _ = t.Len()
@@ -208,13 +172,13 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	return s, nil
 }
 
-func (n *node) diskState() DiskState {
-	if n.config.Memory {
+func (m *member) diskState() DiskState {
+	if m.config.Memory {
 		return DiskState{}
 	}
 	return DiskState{
-		Free: n.disk.LastFree(), Mark: n.config.MinFree, Full: n.disk.CheckGrowth() != nil,
-		Stalled: n.cluster.IsDiskStalled(),
+		Free: m.disk.LastFree(), Mark: m.config.MinFree, Full: m.disk.CheckGrowth() != nil,
+		Stalled: m.cluster.IsDiskStalled(),
 	}
 }
 
@@ -225,7 +189,7 @@ func roleName(s raft.Status) string {
 	return s.Role.String()
 }
 
-func (n *node) nodeStates(raftStatus raft.Status) []NodeState {
+func (m *member) nodeStates(raftStatus raft.Status) []NodeState {
 	match := make(map[raft.PeerID]raft.Index, len(raftStatus.Peers))
 	for _, p := range raftStatus.Peers {
 		match[p.ID] = p.Match
@@ -233,13 +197,13 @@ func (n *node) nodeStates(raftStatus raft.Status) []NodeState {
 	var list []NodeState
 	for _, p := range raftStatus.Config.Peers() {
 		s := NodeState{
-			Name:  n.directory.Name(p.ID),
+			Name:  m.directory.Name(p.ID),
 			ID:    p.ID.String(),
 			Raft:  p.Address,
 			Voter: raftStatus.Config.IsVoter(p.ID),
 			Match: uint64(match[p.ID]),
 		}
-		if info, ok := n.directory.Lookup(p.ID.Node); ok {
+		if info, ok := m.directory.Lookup(p.ID.Node); ok {
 			s.Client = info.Address
 		}
 		list = append(list, s)

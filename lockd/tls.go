@@ -78,26 +78,26 @@ func (c *Config) checkAdmitsNodes() error {
 
 // applyTLSMode prepares the client and HTTP ports for the TLS mode. A listener that also accepts
 // plaintext or optional certificates performs the TLS handshake instead of the server.
-func (n *node) applyTLSMode() {
-	mode := n.config.TLSMode
+func (p *ports) applyTLSMode() {
+	mode := p.config.TLSMode
 	wrap := func(l net.Listener, acceptPlaintext bool) net.Listener {
 		return &tlsmux.Listener{
-			Listener: l, TLS: optionalCertificates(n.config.ClientTLS, mode), Clients: &n.insecureClients,
-			AcceptPlaintext: acceptPlaintext, TrackCertificates: requiresCertificates(n.config.ClientTLS),
+			Listener: l, TLS: optionalCertificates(p.config.ClientTLS, mode), Clients: &p.insecureClients,
+			AcceptPlaintext: acceptPlaintext, TrackCertificates: requiresCertificates(p.config.ClientTLS),
 		}
 	}
-	if n.httpListener != nil && n.httpUsesTLS() {
-		n.httpListener = wrap(n.httpListener, true) // for probes; see requireProtection
+	if p.http != nil && p.httpUsesTLS() {
+		p.http = wrap(p.http, true) // for probes; see requireProtection
 	}
 	if !mode.isTransitional() {
-		n.clientTLS = n.config.ClientTLS
+		p.clientTLS = p.config.ClientTLS
 		return
 	}
-	n.log.Warn("TLS is not fully enforced; finish the transition with --tls-mode require",
+	p.log.Warn("TLS is not fully enforced; finish the transition with --tls-mode require",
 		slog.String("tls_mode", string(mode)), slog.Bool("plaintext_clients", mode.acceptsPlaintext()),
-		slog.Bool("plaintext_nodes", n.config.acceptsPlaintextNodes()))
-	if n.config.ClientTLS != nil {
-		n.clientListener = wrap(n.clientListener, mode.acceptsPlaintext())
+		slog.Bool("plaintext_nodes", p.config.acceptsPlaintextNodes()))
+	if p.config.ClientTLS != nil {
+		p.client = wrap(p.client, mode.acceptsPlaintext())
 	}
 }
 
@@ -164,19 +164,19 @@ func optionalCertificates(c *tls.Config, mode TLSMode) *tls.Config {
 }
 
 // tlsStatus returns nil unless the node is in a transitional mode.
-func (n *node) tlsStatus() *TLSStatus {
-	if !n.config.TLSMode.isTransitional() {
+func (p *ports) tlsStatus() *TLSStatus {
+	if !p.config.TLSMode.isTransitional() {
 		return nil
 	}
-	return &TLSStatus{Mode: n.config.TLSMode, InsecureClients: n.insecureClients.List()}
+	return &TLSStatus{Mode: p.config.TLSMode, InsecureClients: p.insecureClients.List()}
 }
 
 // reloadError returns the message of Config.ReloadError, or "" if there is no error.
-func (n *node) reloadError() string {
-	if n.config.ReloadError == nil {
+func (c *Config) reloadError() string {
+	if c.ReloadError == nil {
 		return ""
 	}
-	if err := n.config.ReloadError(); err != nil {
+	if err := c.ReloadError(); err != nil {
 		return err.Error()
 	}
 	return ""

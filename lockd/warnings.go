@@ -13,13 +13,13 @@ import (
 // a warning, because an unready node would be taken out of service and clients could no longer keep
 // or release their locks.
 func (n *node) warning() error {
-	return errors.Join(n.disk.CheckGrowth(), n.stallError(), n.mismatchError())
+	return errors.Join(n.member.disk.CheckGrowth(), n.member.stallError(), n.mismatchError())
 }
 
 // stallError returns an error if the log writes of this node, which must have joined, are stalled.
-func (n *node) stallError() error {
-	if n.cluster.IsDiskStalled() {
-		return fmt.Errorf("the disk of node %s is stalled: log writes take more than a second", n.config.Name)
+func (m *member) stallError() error {
+	if m.cluster.IsDiskStalled() {
+		return fmt.Errorf("the disk of node %s is stalled: log writes take more than a second", m.config.Name)
 	}
 	return nil
 }
@@ -29,7 +29,7 @@ func (n *node) mismatches() []string {
 	if !n.hasOpened() {
 		return nil
 	}
-	return cluster.Mismatches(&n.tlsMismatches, n.gossip)
+	return cluster.Mismatches(&n.ports.tlsMismatches, n.gossip)
 }
 
 // mismatchError returns the mismatches as one error, or nil if there are none.
@@ -42,13 +42,13 @@ func (n *node) mismatchError() error {
 
 // joinError returns the reason why the node has no cluster yet, or nil if no reason is known.
 func (n *node) joinError() error {
-	err := n.bootstrapErr.get()
+	err := n.joiner.lastErr.get()
 	for _, m := range n.mismatches() {
 		if err == nil || !strings.Contains(err.Error(), m) {
 			err = errors.Join(err, errors.New(m))
 		}
 	}
-	if len(n.tlsMismatches.Recent()) > 0 {
+	if len(n.ports.tlsMismatches.Recent()) > 0 {
 		return peers.WithCode(CodeTLSMismatch, err)
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )
@@ -25,7 +26,7 @@ const (
 // addressChanges records the new Raft addresses that members have announced.
 //
 // A member that has moved contacts the leader, and the leader updates the configuration without
-// changing the set of voters. If a majority has moved, [Node.FindMovedMembers] first enables an
+// changing the set of voters. If a majority has moved, findMovedMembers first enables an
 // election.
 type addressChanges struct {
 	mu      sync.Mutex // guards pending
@@ -84,40 +85,37 @@ func isValidAddress(text string) bool {
 	return err == nil && port != "" && len(text) <= raft.MaxAddressBytes
 }
 
-// AnnounceAddress runs until ctx is done. It announces this node's Raft address whenever the
+// announceAddress runs until ctx is done. It announces this node's Raft address whenever the
 // configuration contains a different one. The only member of a cluster does so only if it
 // expectsPeers.
-func (n *Node) AnnounceAddress(ctx context.Context, expectsPeers bool) error {
-	ticker := time.NewTicker(announceInterval)
-	defer ticker.Stop()
-	logged := false
-	for {
-		s, _, err := n.Raft.Status(ctx)
-		i := indexOfOutdated(s.Config, n.Self, n.Address)
-		if err == nil && i >= 0 && (expectsPeers || len(s.Config.Peers()) > 1) {
-			if !logged {
-				n.Logger.Info("Raft address changed; announcing it to the cluster",
-					slog.String("before", s.Config.Peers()[i].Address), slog.String("now", n.Address))
-			}
-			logged = true
-			n.sendAddress(ctx, s)
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return nil
-		}
+func (n *Node) announceAddress(ctx context.Context, expectsPeers bool) {
+	isOutdated := func(s State) bool {
+		return n.outdatedAddress(s.Members) != "" && (expectsPeers || len(s.Members.Peers()) > 1)
 	}
+	logged := false
+	n.State.whenever(ctx, isOutdated, func() {
+		s, next := n.State.Current(), time.Now().Add(announceInterval)
+		if !isOutdated(s) {
+			return
+		}
+		if !logged {
+			n.Logger.Info("Raft address changed; announcing it to the cluster",
+				slog.String("before", n.outdatedAddress(s.Members)), slog.String("now", n.Address))
+		}
+		logged = true
+		n.sendAddress(ctx, s)
+		sleep.For(ctx, time.Until(next))
+	})
 }
 
 // sendAddress sends this node's address to all members, because this node may not know the current
 // leader. Followers reject the announcement.
-func (n *Node) sendAddress(ctx context.Context, s raft.Status) {
-	if s.Role == raft.Leader {
-		n.addressChanges.record(s.Config, n.Self, n.Address)
+func (n *Node) sendAddress(ctx context.Context, s State) {
+	if s.IsLeader() {
+		n.addressChanges.record(s.Members, n.Self, n.Address)
 		return
 	}
-	recipients := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == n.Self })
+	recipients := slices.DeleteFunc(s.Members.Peers(), func(p raft.Peer) bool { return p.ID == n.Self })
 	n.sendAddressTo(ctx, n.atCurrentAddresses(recipients))
 }
 
@@ -143,42 +141,42 @@ func (n *Node) sendAddressTo(ctx context.Context, recipients []raft.Peer) {
 	wg.Wait()
 }
 
-// FindMovedMembers runs until ctx is done. While this node has no leader, it calls search, which
+// findMovedMembers runs until ctx is done. While this node has no leader, it calls search, which
 // returns the nodes of this cluster that it found, and suggests their addresses to the transport.
 // The configuration stays unchanged, and the transport verifies the identity of each peer, so the
 // results cannot affect safety.
-func (n *Node) FindMovedMembers(
+func (n *Node) findMovedMembers(
 	ctx context.Context,
 	search func(ctx context.Context, members []raft.Peer) []raft.Peer,
-) error {
-	hasLeader := func(s raft.SoftState) bool { return !s.Leader.IsZero() }
-	for n.Role.Wait(ctx, func(s raft.SoftState) bool { return !hasLeader(s) }) == nil && ctx.Err() == nil {
-		if n.Role.WaitTimeout(ctx, searchInterval, hasLeader) == nil {
-			continue
+) {
+	n.State.whenever(ctx, State.isLeaderless, func() {
+		if !n.State.lasts(ctx, searchInterval, State.isLeaderless) {
+			return
 		}
-		s, _, err := n.Raft.Status(ctx)
-		if err != nil || !s.Config.Contains(n.Self) {
-			continue // the node is stopping, or is not a member
+		members := n.State.Current().Members
+		if !members.Contains(n.Self) {
+			return
 		}
 		var unlisted []raft.Peer
-		for _, p := range search(ctx, s.Config.Peers()) {
+		for _, p := range search(ctx, members.Peers()) {
 			n.Transport.SuggestAddress(p.ID, p.Address)
-			if !s.Config.Contains(p.ID) {
+			if !members.Contains(p.ID) {
 				unlisted = append(unlisted, p)
 			}
 		}
-		// The leader may have joined while this node was down. AnnounceAddress does not reach it.
-		if indexOfOutdated(s.Config, n.Self, n.Address) >= 0 {
+		// The leader may have joined while this node was down. announceAddress does not reach it.
+		if n.outdatedAddress(members) != "" {
 			n.sendAddressTo(ctx, unlisted)
 		}
-	}
-	return nil // the wait fails only when ctx ends
+	})
 }
 
-// indexOfOutdated returns the index of a member in c.Peers if c lists it with another address than
-// the given one, and otherwise -1.
-func indexOfOutdated(c raft.Config, id raft.PeerID, address string) int {
-	return slices.IndexFunc(c.Peers(), func(p raft.Peer) bool { return p.ID == id && p.Address != address })
+// outdatedAddress returns this node's address in c, or "" unless that differs from the current one.
+func (n *Node) outdatedAddress(c raft.Config) string {
+	if address, _ := addressOf(c, n.Self); address != n.Address {
+		return address
+	}
+	return ""
 }
 
 // changeAddress applies one pending address change after verifying the node's identity at the new

@@ -13,11 +13,16 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// autopilotInterval is the time between autopilot iterations.
-const autopilotInterval = 500 * time.Millisecond
+const (
+	// autopilotInterval is the time between autopilot iterations.
+	autopilotInterval = 500 * time.Millisecond
+	// autopilotDelay is the time before a new leader's first iteration, in which the members can
+	// respond to it.
+	autopilotDelay = 100 * time.Millisecond
+)
 
 // autopilot admits new nodes, promotes learners and replaces dead voters, as far as the policy
-// allows. It is active only while this node is the leader.
+// allows. It is a duty of the leader.
 type autopilot struct {
 	n             *Node
 	term          raft.Term                    // term to which leaderSince and observations apply
@@ -32,21 +37,12 @@ type autopilot struct {
 // zero time means that the member is not in that state.
 type observation struct{ healthySince, unreachableSince, unlinkedSince time.Time }
 
-// RunAutopilot runs autopilot until ctx is done. It is idle while this node is not the leader.
-func (n *Node) RunAutopilot(ctx context.Context) error {
-	a := &autopilot{n: n, observations: map[raft.PeerID]*observation{}}
-	ticker := time.NewTicker(autopilotInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-		if a.n.Role.Current().Role != raft.Leader {
-			continue
-		}
-		if err := a.step(ctx, time.Now()); err != nil && ctx.Err() == nil && !isTransient(err) {
+// run runs iterations until the leadership ends.
+func (a *autopilot) run(ctx context.Context, l leadership) {
+	for next := time.Now().Add(autopilotDelay); l.lasts(ctx, time.Until(next)); {
+		now := time.Now()
+		next = now.Add(autopilotInterval)
+		if err := a.step(ctx, now); err != nil && ctx.Err() == nil && !isTransient(err) {
 			a.n.Logger.Warn("autopilot failed to change the configuration", slog.Any("error", err))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -25,7 +26,7 @@ type Options struct {
 	Transport *tcp.Transport
 	Gossip    *membership.Gossip // nil if gossip is disabled
 	Directory *peers.Directory
-	Role      *RoleTracker
+	State     *Tracker
 	// Relay returns the relay via which the leader reaches a member, or the zero ID if there is
 	// none.
 	Relay func(raft.PeerID) raft.PeerID
@@ -33,6 +34,8 @@ type Options struct {
 	HasLinkFrom func(raft.PeerID) bool
 	// ProbeLink returns an error if this node cannot open a link to a member's client port.
 	ProbeLink func(context.Context, raft.PeerID) error
+	// Profile has the fixed part of this node's report: its name, zone and preferred leaders.
+	Profile *peers.NodeReport
 	// NodeInfo returns this node's clock readings, versions and report.
 	NodeInfo func() *peers.NodeInfo
 	Policy   membership.Policy // autopilot policy
@@ -53,18 +56,14 @@ type Node struct {
 	health         healthCache
 	builds         buildCache
 	conditions     conditions
-	upgrader       upgrader
+	upgrade        upgradeState
 	addressChanges addressChanges
 	removal        atomic.Pointer[error]         // see Removal
 	shutdown       atomic.Pointer[shutdownState] // nil until WaitSafeToStop is called
 }
 
 // New returns the Node for a lockd node that has joined its cluster.
-func New(o Options) *Node {
-	n := &Node{Options: o}
-	n.upgrader.n = n
-	return n
-}
+func New(o Options) *Node { return &Node{Options: o} }
 
 // HandleRequest handles a cluster command, a health request or an address announcement from another
 // node. Only the leader executes them, and only for members. Requests are never forwarded, because
@@ -75,7 +74,7 @@ func (n *Node) HandleRequest(
 	req *peers.Request,
 ) (resp peers.Response, err error) {
 	isMember, err := n.isMember(ctx, from)
-	isLeader := n.Role.Current().Role == raft.Leader
+	isLeader := n.State.Current().IsLeader()
 	switch {
 	case err != nil:
 	case req.Command == nil && req.NewAddress == "" && !isMember:
@@ -116,6 +115,16 @@ func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
 	return membership.Member{}, false
 }
 
+// addressOf returns the Raft address of a member, and reports whether c contains that member.
+func addressOf(c raft.Config, id raft.PeerID) (address string, ok bool) {
+	for _, p := range c.Peers() {
+		if p.ID == id {
+			return p.Address, true
+		}
+	}
+	return "", false
+}
+
 // retry calls f every interval until f returns false for retryable, the timeout expires or ctx is
 // done.
 func retry[T any](
@@ -128,9 +137,7 @@ func retry[T any](
 		if !retryable || time.Now().After(deadline) {
 			return result, err
 		}
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, interval) {
 			return result, errors.Join(context.Cause(ctx), err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -30,24 +31,39 @@ func (n *Node) executeOnce(ctx context.Context, cmd nodetypes.ClusterCommand) (s
 	if err := n.Removal(); err != nil {
 		return "", err
 	}
-	// Just after an election, this node may not know the winner yet.
-	const leaderWait = 500 * time.Millisecond
-	s, err := retry(ctx, leaderWait, commandRetryInterval, func() (s raft.Status, retryable bool, err error) {
-		s, _, err = n.Raft.Status(ctx)
-		return s, err == nil && s.Leader.IsZero(), err
-	})
+	s, err := n.statusAfterElection(ctx)
 	if err != nil {
 		return "", err
 	}
 	if s.Role == raft.Leader {
 		return n.executeAsLeader(ctx, cmd)
 	}
-	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
-	if i < 0 {
+	address, ok := addressOf(s.Config, s.Leader)
+	if !ok {
 		return "", n.NoLeaderError(ctx)
 	}
-	resp, err := peers.Call(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Request{Command: &cmd})
+	resp, err := peers.Call(ctx, n.Transport, address, peers.Request{Command: &cmd})
 	return resp.Result, err
+}
+
+// statusAfterElection returns the Raft status. It waits briefly for a leader, because this node may
+// not know the winner of a recent election yet.
+func (n *Node) statusAfterElection(ctx context.Context) (raft.Status, error) {
+	const leaderWait = 500 * time.Millisecond
+	for timeout := time.After(leaderWait); ; {
+		_, changed := n.State.Get()
+		s, _, err := n.Raft.Status(ctx)
+		if err != nil || !s.Leader.IsZero() {
+			return s, err
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			return s, nil
+		case <-ctx.Done():
+			return s, context.Cause(ctx)
+		}
+	}
 }
 
 // Retry interval and timeout of a command that is blocked by an election or by another
@@ -78,12 +94,10 @@ func (n *Node) executeAsLeader(ctx context.Context, cmd nodetypes.ClusterCommand
 			!errors.Is(err, errVoterPending) {
 			return "", err
 		}
-		if result != "" && n.Role.Current().Role != raft.Leader {
+		if result != "" && !n.State.Current().IsLeader() {
 			return result, nil // the command removed, demoted or replaced this leader
 		}
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, interval) {
 			return "", errors.Join(context.Cause(ctx), err)
 		}
 	}
@@ -242,5 +256,5 @@ func (n *Node) transfer(ctx context.Context, s raft.Status, target raft.Peer) (s
 	if err := n.awaitSuccessor(ctx); err != nil {
 		return "", fmt.Errorf("no other node became the leader: %w", err)
 	}
-	return "transferred leadership to " + n.Directory.Name(n.Role.Current().Leader), nil
+	return "transferred leadership to " + n.Directory.Name(n.State.Current().Leader), nil
 }

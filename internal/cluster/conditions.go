@@ -49,9 +49,11 @@ func (n *Node) MarkStopping() { n.conditions.isStopping.Store(true) }
 // IsDiskStalled reports whether this node's log writes are stalled. It does not block.
 func (n *Node) IsDiskStalled() bool { return n.conditions.isDiskStalled.Load() }
 
-// Conditions returns a report with only the fields that this package observes. It does not block.
+// Conditions returns Options.Profile, completed with the conditions that this package observes. It
+// does not block.
 func (n *Node) Conditions() *peers.NodeReport {
-	r := &peers.NodeReport{Stopping: n.conditions.isStopping.Load() || n.shutdown.Load() != nil}
+	r := new(*n.Profile)
+	r.Stopping = n.conditions.isStopping.Load() || n.shutdown.Load() != nil
 	r.QuorumRTT = time.Duration(n.conditions.quorumRTT.Load())
 	r.DiskTooSlow = n.conditions.isDiskTooSlow.Load()
 	if reason := n.conditions.passedOver.Load(); reason != nil {
@@ -61,15 +63,6 @@ func (n *Node) Conditions() *peers.NodeReport {
 		r.Disk = nodetypes.DiskStalled
 	}
 	return r
-}
-
-// WatchConditions keeps [Node.Conditions] up to date until ctx is done.
-func (n *Node) WatchConditions(ctx context.Context) error {
-	var wg sync.WaitGroup
-	wg.Go(func() { n.watchDisk(ctx) })
-	wg.Go(func() { n.watchDistance(ctx) })
-	wg.Wait()
-	return nil
 }
 
 func (n *Node) watchDisk(ctx context.Context) {
@@ -100,13 +93,13 @@ func (n *Node) watchDistance(ctx context.Context) {
 // They are zero if this node is not a voter or cannot reach a quorum. isComplete reports whether
 // every voter responded.
 func (n *Node) measureQuorumRTT(ctx context.Context) (rtt, maxRTT time.Duration, isComplete bool) {
-	s, _, err := n.Raft.Status(ctx)
-	if err != nil || !s.Config.IsVoter(n.Self) {
+	members := n.State.Current().Members
+	if !members.IsVoter(n.Self) {
 		return 0, 0, false
 	}
-	rtts := make([]time.Duration, len(s.Config.Voters))
+	rtts := make([]time.Duration, len(members.Voters))
 	var wg sync.WaitGroup
-	for i, p := range s.Config.Voters {
+	for i, p := range members.Voters {
 		wg.Go(func() { rtts[i] = n.measureRTT(ctx, p) })
 	}
 	wg.Wait()
@@ -116,7 +109,7 @@ func (n *Node) measureQuorumRTT(ctx context.Context) (rtt, maxRTT time.Duration,
 		return 0, 0, false
 	}
 	slices.Sort(rtts)
-	return rtts[quorum-1], slices.Max(rtts), len(rtts) == len(s.Config.Voters)
+	return rtts[quorum-1], slices.Max(rtts), len(rtts) == len(members.Voters)
 }
 
 // measureRTT returns the positive round-trip time to p, or zero if p does not respond.

@@ -10,4 +10,7 @@
 //   - all members support a newer cluster version (versions.go).
 //
 // Other nodes forward admin commands and health requests to the leader.
+//
+// A [Tracker] publishes the node's role, the members and the cluster version. The background tasks
+// in run.go wait on it, and use timers only for measurements and retries.
 package cluster

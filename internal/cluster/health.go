@@ -121,11 +121,11 @@ func (n *Node) healthOnce(ctx context.Context) (*nodetypes.ClusterHealth, error)
 	if s.Role == raft.Leader {
 		return n.health.report(s.Term, n.Directory.Self.Name, n.Policy)
 	}
-	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
-	if i < 0 {
+	address, ok := addressOf(s.Config, s.Leader)
+	if !ok {
 		return nil, n.NoLeaderError(ctx)
 	}
-	resp, err := peers.Call(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Request{Health: true})
+	resp, err := peers.Call(ctx, n.Transport, address, peers.Request{Health: true})
 	if err == nil && resp.Health == nil {
 		err = errors.New("the leader's response contains no health report")
 	}
@@ -193,37 +193,30 @@ func (n *Node) isListed(h *nodetypes.ClusterHealth) bool {
 	return slices.ContainsFunc(h.Servers, func(s nodetypes.ServerHealth) bool { return s.ID == n.Self.String() })
 }
 
-// LogLeaderLoss runs until ctx is done. When two consecutive checks find the same reason why this
+// logLeaderLoss runs until ctx is done. When two consecutive checks find the same reason why this
 // node has no leader, it logs that reason. It also logs a message when the node regains a leader.
-func (n *Node) LogLeaderLoss(ctx context.Context) error {
+func (n *Node) logLeaderLoss(ctx context.Context) {
 	const interval = 10 * time.Second
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	var previousReason, loggedReason string
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-		if n.Removal() != nil {
-			continue // already logged
-		}
-		if leader := n.Role.Current().Leader; !leader.IsZero() {
-			if loggedReason != "" {
-				n.Logger.Info("this node has a leader again", slog.String("leader", n.Directory.Name(leader)))
+	n.State.whenever(ctx, State.isLeaderless, func() {
+		var previousReason, loggedReason string
+		for next := time.Now().Add(interval); n.State.lasts(ctx, time.Until(next), State.isLeaderless); {
+			next = time.Now().Add(interval)
+			if n.Removal() != nil {
+				continue // already logged
 			}
-			previousReason, loggedReason = "", ""
-			continue
+			// NoLeaderError can take seconds, so the leader is checked again afterward.
+			reason := n.NoLeaderError(ctx).Error()
+			isDue := reason == previousReason && reason != loggedReason
+			if isDue && !n.State.Current().HasLeader() && ctx.Err() == nil {
+				n.Logger.Warn("this node has no leader", slog.String("why", reason))
+				loggedReason = reason
+			}
+			previousReason = reason
 		}
-		// NoLeaderError can take seconds, so the leader is checked again afterward.
-		reason := n.NoLeaderError(ctx).Error()
-		if reason == previousReason && reason != loggedReason && n.Role.Current().Leader.IsZero() && ctx.Err() == nil {
-			n.Logger.Warn("this node has no leader", slog.String("why", reason))
-			loggedReason = reason
+		if s := n.State.Current(); loggedReason != "" && s.HasLeader() {
+			n.Logger.Info("this node has a leader again", slog.String("leader", n.Directory.Name(s.Leader)))
 		}
-		previousReason = reason
-	}
+	})
 }
 
 // ConfirmMembership checks that the leader lists this node as a member. The check needs the leader,

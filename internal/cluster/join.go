@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -19,7 +20,7 @@ import (
 // unreachable before a new node with the same name replaces it.
 const replaceAfterElectionTimeouts = 3
 
-// gossipCheckInterval is the time between the checks that JoinLeaderGossip makes.
+// gossipCheckInterval is the time between the checks that stayInLeaderGossip makes.
 const gossipCheckInterval = 5 * time.Second
 
 // errAdmissionPending means that a new node cannot be admitted yet, but that a later attempt is
@@ -56,18 +57,11 @@ func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location,
 	return l, nil
 }
 
-// JoinLeaderGossip keeps this node connected to the leader's gossip pool until ctx is done. Key
+// stayInLeaderGossip keeps this node connected to the leader's gossip pool until ctx is done. Key
 // rotation requires membership in the pool, and a node whose seeds are all Raft addresses has no
 // other way to join it.
-func (n *Node) JoinLeaderGossip(ctx context.Context) error {
-	ticker := time.NewTicker(gossipCheckInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+func (n *Node) stayInLeaderGossip(ctx context.Context) {
+	for sleep.For(ctx, gossipCheckInterval) {
 		if err := n.joinLeaderGossip(ctx); err != nil {
 			n.Logger.Debug("cannot join the leader's gossip pool", slog.Any("error", err))
 		}
@@ -76,17 +70,14 @@ func (n *Node) JoinLeaderGossip(ctx context.Context) error {
 
 // joinLeaderGossip makes one attempt, unless gossip already reports the leader as alive.
 func (n *Node) joinLeaderGossip(ctx context.Context) error {
-	if m, ok := n.gossipMember(n.Role.Current().Leader); ok && m.Status == membership.Alive {
+	s := n.State.Current()
+	address, ok := addressOf(s.Members, s.Leader)
+	if m, isListed := n.gossipMember(s.Leader); !ok || (isListed && m.Status == membership.Alive) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
-	s, _, err := n.Raft.Status(ctx)
-	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
-	if err != nil || i < 0 {
-		return err
-	}
-	resp, err := peers.Call(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Request{Locate: true})
+	resp, err := peers.Call(ctx, n.Transport, address, peers.Request{Locate: true})
 	if err != nil || resp.Location == nil || resp.Location.Gossip == "" {
 		return err
 	}
@@ -128,15 +119,15 @@ func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 	if n.AdmissionErr != nil {
 		return n.AdmissionErr
 	}
-	if s.Config.Joint() || !n.upgrader.admissionMu.TryLock() {
+	if s.Config.Joint() || !n.upgrade.admissionMu.TryLock() {
 		return errAdmissionPending
 	}
-	defer n.upgrader.admissionMu.Unlock()
+	defer n.upgrade.admissionMu.Unlock()
 	name, err := n.verify(ctx, p)
 	if err != nil {
 		return err
 	}
-	if err := n.upgrader.checkJoin(ctx, p); err != nil {
+	if err := n.checkJoinVersion(ctx, p); err != nil {
 		return err
 	}
 	info := n.pollMembers(ctx, []raft.Peer{p})[p.ID]

@@ -31,7 +31,7 @@ const (
 
 // placement moves the leadership to the voter with the best reach, and among equals to the most
 // preferred one. Every transfer is an improvement in that order, so the leadership comes to rest
-// while the faults stay the same. placement is active only while this node is the leader.
+// while the faults stay the same. placement is a duty of the leader.
 type placement struct {
 	n           *Node
 	term        raft.Term                 // term to which commit and stableSince apply
@@ -57,30 +57,26 @@ func (b backoff) next(now time.Time) backoff {
 	return backoff{min(b.doublingsAt(now)+1, maxDoublings), now}
 }
 
-// RunPlacement transfers the leadership whenever another voter is a better leader, until ctx is
-// done.
-func (n *Node) RunPlacement(ctx context.Context) error {
-	p := &placement{n: n, backoffs: map[raft.PeerID]backoff{}}
-	for sleep.For(ctx, placementInterval) {
+// run transfers the leadership as soon as another voter is a better leader. It returns when the
+// leadership has ended.
+func (p *placement) run(ctx context.Context, l leadership) {
+	defer p.n.conditions.passedOver.Store(nil)
+	for l.lasts(ctx, placementInterval) {
 		if s, ok := p.leaderStatus(ctx); ok {
 			p.improveReach(ctx, s)
 		}
 		if s, ok := p.leaderStatus(ctx); ok {
 			p.applyPreference(ctx, s)
 		} else {
-			n.conditions.passedOver.Store(nil)
+			p.n.conditions.passedOver.Store(nil)
 		}
 	}
-	return nil
 }
 
 // leaderStatus returns the Raft status if this node is a leader that can start a transfer.
 func (p *placement) leaderStatus(ctx context.Context) (s raft.Status, ok bool) {
-	if p.n.Role.Current().Role != raft.Leader {
-		return s, false
-	}
 	s, _, err := p.n.Raft.Status(ctx)
-	return s, err == nil && s.Ready && !s.Config.Joint() && s.Transfer.IsZero()
+	return s, err == nil && s.Role == raft.Leader && s.Ready && !s.Config.Joint() && s.Transfer.IsZero()
 }
 
 // improveReach transfers the leadership if this leader does not serve some voter, and a candidate
@@ -122,7 +118,7 @@ func (p *placement) improveReach(ctx context.Context, s raft.Status) {
 // applyPreference transfers the leadership to a more preferred voter that is stable and has at
 // least the reach of this leader.
 func (p *placement) applyPreference(ctx context.Context, s raft.Status) {
-	self := &p.n.NodeInfo().Report
+	self := p.n.Profile
 	if self.Rank(self.PreferredLeaders) == 0 {
 		return
 	}

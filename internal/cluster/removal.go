@@ -44,36 +44,31 @@ func (n *Node) Removal() error {
 	return nil
 }
 
-// WatchRemoval keeps [Node.Removal] up to date until ctx is done, and calls onChange with each new
+// watchRemoval keeps [Node.Removal] up to date until ctx is done, and calls onChange with each new
 // value.
 //
 // The leader stops replicating to a node as soon as it appends the entry that removes the node, so
 // a removed follower never receives that entry. A node without a leader therefore queries the other
 // nodes. If a leader contacts this node later, the node counts as a member again, because a new
 // leader may have discarded the uncommitted removal.
-func (n *Node) WatchRemoval(ctx context.Context, onChange func(removal error)) error {
-	hasLeader := func(s raft.SoftState) bool { return !s.Leader.IsZero() }
+func (n *Node) watchRemoval(ctx context.Context, onChange func(removal error)) {
 	for round := 0; ctx.Err() == nil; round++ {
-		if removal := n.checkRemoval(ctx, round); removal != nil && !hasLeader(n.Role.Current()) {
+		if removal := n.checkRemoval(ctx, round); removal != nil && !n.State.Current().HasLeader() {
 			n.removal.Store(&removal)
 			onChange(removal)
-			if n.Role.Wait(ctx, hasLeader) != nil {
-				break
+			if n.State.Wait(ctx, State.HasLeader) != nil {
+				return
 			}
 			n.removal.Store(nil)
 			onChange(nil)
 			n.Logger.Info("this node is a member again and accepts clients")
 		}
-		if n.Role.WaitTimeout(ctx, removalCheckInterval, hasLeader) != nil {
-			continue
-		}
-		for n.Role.Wait(ctx, func(s raft.SoftState) bool { return !hasLeader(s) }) == nil {
-			if n.Role.WaitTimeout(ctx, removalCheckDelay, hasLeader) != nil {
-				break
+		for delay := removalCheckInterval; !n.State.lasts(ctx, delay, State.isLeaderless); delay = removalCheckDelay {
+			if ctx.Err() != nil || n.State.Wait(ctx, State.isLeaderless) != nil {
+				return
 			}
 		}
 	}
-	return nil //nolint:nilerr // the waits fail only when ctx ends
 }
 
 // checkRemoval returns the removal error if a node of the same cluster reports a configuration
@@ -141,8 +136,8 @@ func (n *Node) isMember(ctx context.Context, from tcp.Caller) (bool, error) {
 // Followers respond too, because the removed node may not have the current leader's address. The
 // linearizable read ensures that a lagging node does not report a new member as removed.
 func (n *Node) healthForNonMember(ctx context.Context, from tcp.Caller) (*nodetypes.ClusterHealth, error) {
-	state := n.Role.Current()
-	if state.Leader.IsZero() || (from.Cluster != n.Cluster && state.Role != raft.Leader) {
+	state := n.State.Current()
+	if !state.HasLeader() || (from.Cluster != n.Cluster && !state.IsLeader()) {
 		return nil, ErrNotLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalCheckInterval)

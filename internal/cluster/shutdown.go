@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -93,9 +94,7 @@ func (n *Node) WaitSafeToStop(ctx context.Context) {
 				slog.Int("available", len(voters.staying)), slog.Int("needed", len(s.Config.Voters)/2+1),
 				slog.Any("unavailable", voters.unavailable))
 		}
-		select {
-		case <-time.After(shutdownPollInterval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, shutdownPollInterval) {
 			return
 		}
 	}

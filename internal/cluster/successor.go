@@ -46,7 +46,7 @@ func (n *Node) candidates(ctx context.Context, s raft.Status, minMatch raft.Inde
 			list = append(list, candidate{report, id, info.Uptime, writeDelay})
 		}
 	}
-	self := n.NodeInfo().Report
+	self := n.Profile
 	// The leader's own zone comes first, because a voter that has just started has no measurement.
 	distance := func(c candidate) time.Duration {
 		if c.Zone != "" && c.Zone == self.Zone {
@@ -76,7 +76,7 @@ func (n *Node) successors(ctx context.Context, s raft.Status) (ids []raft.PeerID
 	for _, c := range n.candidates(ctx, s, s.Commit-min(s.Commit, raft.Index(n.Policy.Lag))) {
 		ids = append(ids, c.id)
 	}
-	if self := n.NodeInfo().Report; self.Zone == "" && len(self.PreferredLeaders) == 0 {
+	if self := n.Profile; self.Zone == "" && len(self.PreferredLeaders) == 0 {
 		slices.SortStableFunc(ids, func(a, b raft.PeerID) int {
 			return cmp.Compare(progressOf(s, b).Match, progressOf(s, a).Match)
 		})
@@ -124,9 +124,9 @@ func (n *Node) Successor(ctx context.Context) raft.PeerID {
 // awaitSuccessor blocks until another node leads, or the transfer has failed. On slow disks, the
 // transfer and its election take several election timeouts.
 func (n *Node) awaitSuccessor(ctx context.Context) (err error) {
-	hasSuccessor := func(s raft.SoftState) bool { return s.Role != raft.Leader && !s.Leader.IsZero() }
+	hasSuccessor := func(s State) bool { return !s.IsLeader() && s.HasLeader() }
 	for range maxTransferTimeouts {
-		err = n.Role.WaitTimeout(ctx, n.ElectionTimeout, hasSuccessor)
+		err = n.State.WaitTimeout(ctx, n.ElectionTimeout, hasSuccessor)
 		if err == nil {
 			return nil
 		}
@@ -145,10 +145,10 @@ func (n *Node) transferByCommand(ctx context.Context, s raft.Status, target raft
 		target.ID = n.Successor(ctx)
 	}
 	result, err := n.transfer(ctx, s, target)
-	if err != nil || len(n.NodeInfo().Report.PreferredLeaders) == 0 {
+	if err != nil || len(n.Profile.PreferredLeaders) == 0 {
 		return result, err
 	}
-	leaderID := n.Role.Current().Leader
+	leaderID := n.State.Current().Leader
 	leader := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID != leaderID })
 	info := n.pollMembers(ctx, leader)[leaderID]
 	if info != nil && info.Report.Rank(info.Report.PreferredLeaders) > 0 {

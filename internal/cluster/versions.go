@@ -12,7 +12,6 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/locktable"
-	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -30,12 +29,8 @@ const (
 // [locktable.MinVersion], which an unresponsive member can delay indefinitely.
 const maxUpgradeWait = 2 * time.Second
 
-// upgrader raises the cluster version (see locktable.Upgrade) as soon as every member supports the
-// next one. Only the leader raises the version, but every node tracks which members block the
-// upgrade.
-type upgrader struct {
-	n *Node
-
+// upgradeState is the progress of raiseVersion.
+type upgradeState struct {
 	// admissionMu serializes upgrades and admissions, so that no node is admitted that cannot apply
 	// the new version. Both operations use TryLock and are retried later.
 	admissionMu sync.Mutex
@@ -62,19 +57,19 @@ func (b blocker) isIncompatible() bool { return !errors.Is(b.reason, errNotRespo
 
 // UpgradeBlockers describes the members that prevent the cluster version from being raised, with
 // the reason for each. It reads the replicated state.
-func (n *Node) UpgradeBlockers() []string { return n.upgrader.describeBlockers(nil) }
+func (n *Node) UpgradeBlockers() []string { return n.describeBlockers(nil) }
 
 // IncompatibleMembers is like UpgradeBlockers, but omits unresponsive members. It is intended for
 // callers that check the reachability of all nodes separately.
-func (n *Node) IncompatibleMembers() []string { return n.upgrader.describeBlockers(errNotResponding) }
+func (n *Node) IncompatibleMembers() []string { return n.describeBlockers(errNotResponding) }
 
-func (u *upgrader) describeBlockers(ignoredReason error) (blockers []string) {
-	if u.n.NodeInfo().ClusterVersion >= locktable.MaxVersion {
+func (n *Node) describeBlockers(ignoredReason error) (blockers []string) {
+	if n.version() >= locktable.MaxVersion {
 		return nil
 	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for _, b := range u.blockers {
+	n.upgrade.mu.Lock()
+	defer n.upgrade.mu.Unlock()
+	for _, b := range n.upgrade.blockers {
 		if ignoredReason == nil || !errors.Is(b.reason, ignoredReason) {
 			blockers = append(blockers, fmt.Sprintf("%s: %v", b.name, b.reason))
 		}
@@ -86,7 +81,7 @@ func (u *upgrader) describeBlockers(ignoredReason error) (blockers []string) {
 // [locktable.MinVersion]. This node serves no clients in that case.
 func (n *Node) UpgradeError() error {
 	blockers := n.IncompatibleMembers()
-	if len(blockers) == 0 || n.NodeInfo().ClusterVersion >= locktable.MinVersion {
+	if len(blockers) == 0 || n.version() >= locktable.MinVersion {
 		return nil
 	}
 	return peers.NewUpgradeError(strings.Join(blockers, "; "))
@@ -110,46 +105,43 @@ func (n *Node) PendingUpgradeError() error {
 // first.
 func (n *Node) AwaitVersion(ctx context.Context) bool {
 	deadline := time.Now().Add(maxUpgradeWait)
-	for delay := time.Millisecond; ; {
-		version := n.NodeInfo().ClusterVersion
-		if version >= locktable.MinVersion && (time.Now().After(deadline) || !n.upgrader.mayReach(ctx, version+1)) {
-			return true
-		}
-		if !sleep.For(ctx, delay) {
-			return false
-		}
-		delay = min(2*delay, minUpgradeBackoff)
+	if n.State.Wait(ctx, func(s State) bool { return s.Version >= locktable.MinVersion }) != nil {
+		return false
 	}
+	for version := n.version(); time.Now().Before(deadline) && n.mayReach(ctx, version+1); version = n.version() {
+		// After the timeout, a member may turn out to block the next version.
+		_ = n.State.WaitTimeout(ctx, minUpgradeBackoff, func(s State) bool { return s.Version > version })
+	}
+	return ctx.Err() == nil
 }
 
+func (n *Node) version() uint64 { return n.State.Current().Version }
+
 // mayReach reports whether this build supports version and no member that responds blocks it.
-func (u *upgrader) mayReach(ctx context.Context, version uint64) bool {
+func (n *Node) mayReach(ctx context.Context, version uint64) bool {
 	if version > locktable.MaxVersion {
 		return false
 	}
-	s, _, err := u.n.Raft.Status(ctx)
-	return err == nil && !slices.ContainsFunc(u.findBlockers(ctx, s.Config.Peers(), version), blocker.isIncompatible)
+	s, _, err := n.Raft.Status(ctx)
+	return err == nil && !slices.ContainsFunc(n.findBlockers(ctx, s.Config.Peers(), version), blocker.isIncompatible)
 }
 
-// RaiseVersion raises the cluster version whenever all members support a newer one, until ctx is
-// done.
-func (n *Node) RaiseVersion(ctx context.Context) error {
+// raiseVersion raises the cluster version (see locktable.Upgrade) as soon as every member supports
+// the next one. Only the leader raises the version, but every node tracks which members block the
+// upgrade. It returns at the newest version of this build, or when ctx is done.
+func (n *Node) raiseVersion(ctx context.Context) {
 	for backoff := minLeaderUpgradeBackoff; ctx.Err() == nil; {
-		state, changed := n.Role.Get()
-		if version := n.NodeInfo().ClusterVersion; version < locktable.MaxVersion {
-			if err := n.upgrader.step(ctx); err != nil && ctx.Err() == nil && !isTransient(err) {
-				n.Logger.Warn("failed to raise the cluster version; retrying", slog.Any("error", err))
-			}
-			if n.NodeInfo().ClusterVersion > version {
-				continue // try the next version immediately
-			}
-			if state.Role == raft.Leader {
-				backoff = min(backoff, maxLeaderUpgradeBackoff)
-			} else {
-				backoff = max(backoff, minUpgradeBackoff)
-			}
+		state, changed := n.State.Get()
+		if state.Version >= locktable.MaxVersion {
+			return
+		}
+		if err := n.attemptUpgrade(ctx); err != nil && ctx.Err() == nil && !isTransient(err) {
+			n.Logger.Warn("failed to raise the cluster version; retrying", slog.Any("error", err))
+		}
+		if state.IsLeader() {
+			backoff = min(backoff, maxLeaderUpgradeBackoff)
 		} else {
-			backoff = maxUpgradeBackoff
+			backoff = max(backoff, minUpgradeBackoff)
 		}
 		select {
 		case <-ctx.Done():
@@ -159,42 +151,41 @@ func (n *Node) RaiseVersion(ctx context.Context) error {
 			backoff = min(2*backoff, maxUpgradeBackoff)
 		}
 	}
-	return nil
 }
 
-// step polls all members, and raises the version if this node is the leader and all members support
-// the next version.
-func (u *upgrader) step(ctx context.Context) error {
-	if !u.admissionMu.TryLock() {
+// attemptUpgrade polls all members, and raises the version if this node is the leader and all
+// members support the next version.
+func (n *Node) attemptUpgrade(ctx context.Context) error {
+	if !n.upgrade.admissionMu.TryLock() {
 		return nil // a member is being added
 	}
-	defer u.admissionMu.Unlock()
-	s, _, err := u.n.Raft.Status(ctx)
+	defer n.upgrade.admissionMu.Unlock()
+	s, _, err := n.Raft.Status(ctx)
 	if err != nil || len(s.Config.Peers()) == 0 {
 		return err
 	}
-	next := max(u.n.NodeInfo().ClusterVersion+1, locktable.MinVersion)
-	blockers := u.updateBlockers(u.findBlockers(ctx, s.Config.Peers(), next))
+	next := max(n.version()+1, locktable.MinVersion)
+	blockers := n.updateBlockers(n.findBlockers(ctx, s.Config.Peers(), next))
 	if s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
 		return nil
 	}
 	if !mayRaise(s.Config, next, blockers) {
-		return u.yieldToOlderVoter(ctx, s, blockers)
+		return n.yieldToOlderVoter(ctx, s, blockers)
 	}
-	u.proposedVersion = next
-	ctx, cancel := context.WithTimeout(ctx, u.n.ElectionTimeout)
+	n.upgrade.proposedVersion = next
+	ctx, cancel := context.WithTimeout(ctx, n.ElectionTimeout)
 	defer cancel()
-	if err := u.n.Leader.Upgrade(ctx, s.Term, next); err != nil {
+	if err := n.Leader.Upgrade(ctx, s.Term, next); err != nil {
 		return err
 	}
-	if u.n.NodeInfo().ClusterVersion < next { // the lock table had pending work and did not upgrade
+	if n.version() < next { // the lock table had pending work and did not upgrade
 		return nil
 	}
 	level := slog.LevelInfo
-	if u.n.InMemory {
+	if n.InMemory {
 		level = slog.LevelDebug
 	}
-	u.n.Logger.Log(ctx, level, "raised the cluster version; builds that do not support it can no longer join",
+	n.Logger.Log(ctx, level, "raised the cluster version; builds that do not support it can no longer join",
 		slog.Uint64("version", next))
 	return nil
 }
@@ -213,30 +204,30 @@ func mayRaise(c raft.Config, next uint64, blockers []blocker) bool {
 
 // yieldToOlderVoter transfers the leadership to a voter that keeps the cluster below
 // [locktable.MinVersion]. Clients prefer the leader, and only that voter can serve them.
-func (u *upgrader) yieldToOlderVoter(ctx context.Context, s raft.Status, blockers []blocker) error {
+func (n *Node) yieldToOlderVoter(ctx context.Context, s raft.Status, blockers []blocker) error {
 	i := slices.IndexFunc(blockers, func(b blocker) bool {
 		return b.isIncompatible() && !b.isAbsent && s.Config.IsVoter(b.id)
 	})
-	if i < 0 || u.n.UpgradeError() == nil {
+	if i < 0 || n.UpgradeError() == nil {
 		return nil
 	}
-	_, err := u.n.transfer(ctx, s, raft.Peer{ID: blockers[i].id})
+	_, err := n.transfer(ctx, s, raft.Peer{ID: blockers[i].id})
 	return err
 }
 
 // findBlockers polls the members concurrently and returns those that block version.
-func (u *upgrader) findBlockers(ctx context.Context, members []raft.Peer, version uint64) (blockers []blocker) {
+func (n *Node) findBlockers(ctx context.Context, members []raft.Peer, version uint64) (blockers []blocker) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	reasons := make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, p := range members {
-		wg.Go(func() { reasons[i] = checkMember(u.n.memberInfo(ctx, p), version) })
+		wg.Go(func() { reasons[i] = checkMember(n.memberInfo(ctx, p), version) })
 	}
 	wg.Wait()
 	for i, p := range members {
 		if reasons[i] != nil {
-			blockers = append(blockers, blocker{id: p.ID, name: u.n.Directory.Name(p.ID), reason: reasons[i]})
+			blockers = append(blockers, blocker{id: p.ID, name: n.Directory.Name(p.ID), reason: reasons[i]})
 		}
 	}
 	return blockers
@@ -266,27 +257,27 @@ func keepIncompatible(earlier, polled []blocker) []blocker {
 
 // updateBlockers completes, records and returns the result of a poll. It logs the result if that
 // first keeps this node from serving.
-func (u *upgrader) updateBlockers(polled []blocker) []blocker {
-	wasBlocked := u.n.UpgradeError() != nil
-	u.mu.Lock()
-	blockers := keepIncompatible(u.blockers, polled)
-	u.blockers = blockers
-	u.mu.Unlock()
-	if err := u.n.UpgradeError(); err != nil && !wasBlocked {
-		u.n.Logger.Error("this node rejects clients", slog.Any("error", err))
+func (n *Node) updateBlockers(polled []blocker) []blocker {
+	wasBlocked := n.UpgradeError() != nil
+	n.upgrade.mu.Lock()
+	blockers := keepIncompatible(n.upgrade.blockers, polled)
+	n.upgrade.blockers = blockers
+	n.upgrade.mu.Unlock()
+	if err := n.UpgradeError(); err != nil && !wasBlocked {
+		n.Logger.Error("this node rejects clients", slog.Any("error", err))
 	}
 	return blockers
 }
 
-// checkJoin returns an error if the new node p does not support the cluster version. The caller
-// must hold admissionMu.
-func (u *upgrader) checkJoin(ctx context.Context, p raft.Peer) error {
+// checkJoinVersion returns an error if the new node p does not support the cluster version. The
+// caller must hold admissionMu.
+func (n *Node) checkJoinVersion(ctx context.Context, p raft.Peer) error {
 	// The linearizable read ensures that upgrades by previous leaders have been applied.
-	if _, err := u.n.Raft.Read(ctx); err != nil {
+	if _, err := n.Raft.Read(ctx); err != nil {
 		return err
 	}
-	version := max(u.n.NodeInfo().ClusterVersion, u.proposedVersion, locktable.MinVersion)
-	resp, err := peers.Call(ctx, u.n.Transport, p.Address, peers.Request{Info: true})
+	version := max(n.version(), n.upgrade.proposedVersion, locktable.MinVersion)
+	resp, err := peers.Call(ctx, n.Transport, p.Address, peers.Request{Info: true})
 	switch {
 	case err != nil:
 		return err

@@ -34,6 +34,7 @@ const (
 type Finder struct {
 	config nodestore.IdentityConfig
 	gossip *membership.Gossip // nil if gossip is disabled
+	called chan struct{}      // signals that a caller was recorded; capacity 1
 
 	mu      sync.Mutex // guards the fields below
 	seeds   []membership.Seed
@@ -50,7 +51,7 @@ type caller struct {
 
 // NewFinder returns a Finder for a node with the given configuration. gossip may be nil.
 func NewFinder(config nodestore.IdentityConfig, gossip *membership.Gossip) *Finder {
-	return &Finder{config: config, gossip: gossip, callers: map[string]caller{}}
+	return &Finder{config: config, gossip: gossip, called: make(chan struct{}, 1), callers: map[string]caller{}}
 }
 
 // AddSeed adds a seed, which may name a gossip port or a Raft port.
@@ -77,6 +78,10 @@ func (f *Finder) recordCaller(from tcp.Caller) {
 	defer f.mu.Unlock()
 	if _, ok := f.callers[from.Address]; ok || len(f.callers) < maxCallers {
 		f.callers[from.Address] = caller{from.Cluster, time.Now()}
+	}
+	select {
+	case f.called <- struct{}{}:
+	default: // a signal is already pending
 	}
 }
 

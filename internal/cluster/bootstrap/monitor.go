@@ -5,15 +5,17 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )
 
 const (
-	// monitorInterval is the time between a Monitor's checks.
+	// monitorInterval is the time between a Monitor's checks while it has something to check.
 	monitorInterval = 500 * time.Millisecond
 	// conflictStopPeriod applies to a node that created a cluster because it was started with
 	// neither seeds nor an initial cluster list. If the node detects a conflicting cluster within
@@ -53,10 +55,14 @@ func (m *Monitor) Run(ctx context.Context) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	wg.Go(func() { m.inviteFormerMembers(ctx) })
-	ticker := time.NewTicker(monitorInterval)
-	defer ticker.Stop()
+	var isInviting atomic.Bool
+	isInviting.Store(true)
+	wg.Go(func() {
+		m.inviteFormerMembers(ctx)
+		isInviting.Store(false)
+	})
 	for {
+		next := time.Now().Add(monitorInterval)
 		rejection, conflict := m.requestAdmission(ctx), m.finder.findConflict(ctx, m.transport, m.self, m.cluster)
 		if ctx.Err() != nil {
 			return nil
@@ -71,8 +77,15 @@ func (m *Monitor) Run(ctx context.Context) error {
 		if m.record(&m.conflict, conflict) {
 			m.log.Error("two clusters may grant the same locks", slog.Any("error", conflict))
 		}
+		if !sleep.For(ctx, time.Until(next)) {
+			return nil
+		}
+		if rejection != nil || conflict != nil || isInviting.Load() || m.participant.needsAdmission() ||
+			len(m.finder.recentCallers()) > 0 {
+			continue
+		}
 		select {
-		case <-ticker.C:
+		case <-m.finder.called: // only a caller can reveal a conflict from now on
 		case <-ctx.Done():
 			return nil
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
 // A Record stores whether a cluster has been created. lockd.BootstrapRecord specifies the methods.
@@ -61,9 +63,7 @@ func SealRecord(ctx context.Context, r Record, log *slog.Logger) {
 			return
 		}
 		log.Warn("failed to record that the cluster exists; retrying", slog.Any("error", err))
-		select {
-		case <-time.After(backoff):
-		case <-ctx.Done():
+		if !sleep.For(ctx, backoff) {
 			return
 		}
 	}

@@ -67,6 +67,10 @@ func (s *Store) Misses() uint64 {
 	return s.recorder.skips + s.recorder.untimed
 }
 
+// Missed returns a channel that receives a signal after [Store.Misses] has increased. Only one
+// goroutine may receive from it.
+func (s *Store) Missed() <-chan struct{} { return s.recorder.missed }
+
 // gaps returns the periods that each tier lacks, from the start of the retention period to the end
 // of its coverage.
 func (s *Store) gaps() (gaps [numTiers][]span, err error) {

@@ -47,11 +47,14 @@ type recorder struct {
 	// The following counters are the numbers of records since Open.
 	recorded, overflowed, untimed uint64
 	skips                         uint64 // calls to skipTo
+
+	missed chan struct{} // signals that untimed or skips has increased; capacity 1
 }
 
 func newRecorder(restoredFrom time.Time) *recorder {
 	return &recorder{
 		restoredFrom: restoredFrom,
+		missed:       make(chan struct{}, 1),
 		holds:        summarizer{kind: HoldSummary},
 		waits:        summarizer{kind: WaitSummary},
 		samples:      make(samples),
@@ -98,8 +101,16 @@ func (r *recorder) skipTo(p Position, now int64) {
 	r.clock.observe(p, p.Clock, now, 0)
 	r.index = p.Index
 	r.skips++
+	r.signalMiss()
 	if !r.restoredFrom.IsZero() {
 		r.restoredLag, r.restoredFrom = r.restoredFrom.UnixNano()-int64(p.Clock), time.Time{}
+	}
+}
+
+func (r *recorder) signalMiss() {
+	select {
+	case r.missed <- struct{}{}:
+	default: // a signal is already pending
 	}
 }
 
@@ -240,6 +251,7 @@ func (r *recorder) add(p Position, e *locktable.Event) {
 	}
 	if !exact {
 		r.drop(p, t, &r.untimed)
+		r.signalMiss()
 		if t == busy && rec.Kind == Hold {
 			r.interruptUnlessReplayed(p, quiet)
 		}
