@@ -43,8 +43,8 @@ run: build ## Run a three-node demo with failovers (it stays up in a terminal, o
 
 # The slowest packages come first, so that the other packages run while they wait.
 PACKAGES ?= ./client/java ./client/python ./client/typescript ./internal/test/endurance ./lockd ./cmd/lockd/... \
-	./internal/test/rolling ./internal/demo ./internal/test/acceptance ./internal/storage/... ./client/... \
-	./lockd/... ./internal/test/... ./internal/gateway/... ./...
+	./internal/test/rolling ./internal/demo ./internal/test/acceptance ./internal/cluster/recovery \
+	./internal/storage/... ./client/... ./internal/locktable ./internal/test/... ./internal/gateway/... ./...
 
 # Many tests mostly wait, so more of them run at once than a small machine has cores. -shuffle
 # disables the test cache, and is therefore not the default. make check runs vet.

@@ -3,9 +3,9 @@ package lockd
 import (
 	"context"
 
+	"github.com/lockd/lockd/internal/cluster/budget"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/internal/replication/budget"
 )
 
 // checkGrowth returns an error if the memory or disk budget has no capacity for command.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/cluster/budget"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/platform/host"
-	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/relay"

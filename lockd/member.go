@@ -9,10 +9,10 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/cluster/budget"
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/observability/metrics"
-	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/membership"

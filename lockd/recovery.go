@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/cluster/recovery"
 	"github.com/lockd/lockd/lockd/nodetypes"
 )
 

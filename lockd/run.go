@@ -9,10 +9,10 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/cluster/budget"
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/platform/host"
-	"github.com/lockd/lockd/internal/replication/budget"
 )
 
 // taskGroup runs goroutines that are stopped together. A task that returns an error, or returns

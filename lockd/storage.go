@@ -5,13 +5,13 @@ import (
 	"errors"
 	"log/slog"
 
+	"github.com/lockd/lockd/internal/cluster/budget"
+	"github.com/lockd/lockd/internal/cluster/recovery"
 	"github.com/lockd/lockd/internal/locktable"
-	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/internal/storage/nodestore"
-	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/raft"
 )
 

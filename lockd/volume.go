@@ -3,8 +3,8 @@ package lockd
 import (
 	"cmp"
 
+	"github.com/lockd/lockd/internal/cluster/budget"
 	"github.com/lockd/lockd/internal/platform/diskspace"
-	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 )
 

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lockd/lockd/internal/cluster/recovery"
 	"github.com/lockd/lockd/internal/storage/nodestore"
-	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
