@@ -153,18 +153,33 @@ func (b *Budget) recordProgress(s *Stream) {
 	}
 }
 
+// account is one stream's share of a budget. The stream's mutex guards it.
+type account struct {
+	budget        *Budget // nil if the stream is exempt
+	reservedBytes int     // size of the large frame that is being received
+	retainedBytes int     // see SetRetained
+	chargedBytes  int64   // amount currently charged to budget
+}
+
+// due returns the amount to charge for an open stream with the given unwritten output.
+func (a *account) due(unwritten int) int64 {
+	return int64(max(0, unwritten+a.reservedBytes+a.retainedBytes-allowanceBytes))
+}
+
+// charge replaces the amount that is charged for s.
+func (a *account) charge(s *Stream, bytes int64) {
+	if a.budget != nil && bytes != a.chargedBytes {
+		a.budget.update(s, a.chargedBytes, bytes)
+		a.chargedBytes = bytes
+	}
+}
+
 // updateBudgetLocked charges the stream's current buffer usage to its budget.
 func (s *Stream) updateBudgetLocked() {
-	if s.budget == nil {
-		return
-	}
-	charge := int64(max(0, s.unwrittenLocked()+s.reservedBytes+s.retainedBytes-allowanceBytes))
 	if s.closed {
-		charge = 0
-	}
-	if charge != s.chargedBytes {
-		s.budget.update(s, s.chargedBytes, charge)
-		s.chargedBytes = charge
+		s.account.charge(s, 0)
+	} else {
+		s.account.charge(s, s.account.due(s.out.unwritten()))
 	}
 }
 
@@ -174,22 +189,22 @@ func (s *Stream) updateBudgetLocked() {
 // memory; if the budget is exceeded, it triggers the eviction of stalled streams.
 func (s *Stream) SetRetained(n int) {
 	s.mu.Lock()
-	if s.retainedBytes != n {
-		s.retainedBytes = n
+	if s.account.retainedBytes != n {
+		s.account.retainedBytes = n
 		s.updateBudgetLocked()
 	}
 	s.mu.Unlock()
 	if n == 0 {
 		return
 	}
-	s.budget.recordProgress(s)
-	if s.budget.used.Load() > s.budget.limit {
-		notify(s.budget.exceeded)
+	s.account.budget.recordProgress(s)
+	if s.account.budget.used.Load() > s.account.budget.limit {
+		notify(s.account.budget.exceeded)
 	}
 }
 
 func (s *Stream) hasUnwritten() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.unwrittenLocked() > 0
+	return s.out.unwritten() > 0
 }

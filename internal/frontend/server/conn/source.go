@@ -17,6 +17,7 @@ const reserveTimeout = 2 * time.Second
 type source struct {
 	stream          *Stream
 	reader          io.Reader
+	frames          *wire.Reader  // decodes the bytes that Read returns
 	idleTimeout     time.Duration // 0 means no timeout
 	handshakeDone   bool          // if true, the body and idle timeouts apply
 	bodyDeadlineSet bool          // the deadline for the current frame has been set
@@ -27,7 +28,7 @@ type source struct {
 func (src *source) Read(p []byte) (int, error) {
 	s := src.stream
 	// Only the reader writes reservedBytes and budget, so it can read them without the mutex.
-	if size := s.in.Needed(); size > allowanceBytes && s.reservedBytes == 0 && s.budget != nil {
+	if size := src.frames.Needed(); size > allowanceBytes && s.account.reservedBytes == 0 && s.account.budget != nil {
 		src.reserve(size)
 	}
 	if src.handshakeDone {
@@ -36,7 +37,7 @@ func (src *source) Read(p []byte) (int, error) {
 	// Check for a shutdown after updateDeadline. finishShutdown interrupts the reader by setting a
 	// deadline in the past, and updateDeadline could have overwritten that deadline.
 	s.mu.Lock()
-	closing := s.closing || s.closed
+	closing := s.isClosingLocked()
 	s.mu.Unlock()
 	if closing {
 		return 0, ErrClosing
@@ -49,7 +50,7 @@ func (src *source) Read(p []byte) (int, error) {
 func (src *source) updateDeadline() {
 	now, idleTimeout := time.Now(), src.idleTimeout
 	switch {
-	case src.stream.in.Buffered() > 0:
+	case src.frames.Buffered() > 0:
 		if !src.bodyDeadlineSet {
 			src.bodyDeadlineSet = true
 			src.setDeadline(now.Add(src.stream.limits.BodyTimeout))
@@ -71,7 +72,7 @@ func (src *source) setDeadline(t time.Time) {
 // endFrame resets the per-frame state and releases the frame's reservation.
 func (src *source) endFrame() {
 	src.bodyDeadlineSet = false
-	if src.stream.reservedBytes > 0 {
+	if src.stream.account.reservedBytes > 0 {
 		src.setReserved(0)
 	}
 }
@@ -81,7 +82,7 @@ func (src *source) endFrame() {
 // This exception keeps larger frames from starving commands.
 func (src *source) reserve(size int) {
 	s := src.stream
-	if size <= wire.MaxCommandSize+allowanceBytes && s.budget.used.Load() < 2*s.budget.limit {
+	if size <= wire.MaxCommandSize+allowanceBytes && s.account.budget.used.Load() < 2*s.account.budget.limit {
 		src.setReserved(size)
 		return
 	}
@@ -90,13 +91,13 @@ func (src *source) reserve(size int) {
 		s.Shutdown(NewCloseError(wire.Overloaded, text))
 	})
 	defer timer.Stop()
-	s.budget.Admit(s, func() { src.setReserved(size) })
+	s.account.budget.Admit(s, func() { src.setReserved(size) })
 }
 
 func (src *source) setReserved(size int) {
 	s := src.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.reservedBytes = size
+	s.account.reservedBytes = size
 	s.updateBudgetLocked()
 }

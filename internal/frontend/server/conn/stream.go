@@ -68,7 +68,6 @@ type Limits struct {
 type Stream struct {
 	netConn           net.Conn
 	nonblockingWriter *socket.Writer // nil if netConn does not support non-blocking writes
-	in                *wire.Reader
 	source            source
 	limits            *Limits
 
@@ -76,39 +75,41 @@ type Stream struct {
 	fill           func(b []byte) []byte // see SetFill
 	flushFunc      func()                // s.flush, stored so that go statements do not allocate
 
-	mu           sync.Mutex // guards the fields below
-	workers      *Workers
-	urgent, bulk []byte // queues of complete frames
-	fillPending  bool   // Wake was called since the last call to fill
-	writing      bool   // a worker or goroutine is responsible for the queued output
+	mu          sync.Mutex // guards the fields below
+	workers     *Workers
+	out         output
+	account     account
+	fillPending bool // Wake was called since the last call to fill
+	writing     bool // a worker or goroutine is responsible for the queued output
 
-	budget        *Budget // nil if the stream is exempt
-	writingBytes  int     // size of the batch that is being written
-	reservedBytes int     // size of the large frame that is being received
-	retainedBytes int     // see SetRetained
-	chargedBytes  int64   // amount currently charged to budget
-
-	closing       bool          // no more frames are accepted
-	goodbye       []byte        // final frame, if closing
-	closeDeadline time.Time     // write deadline while closing
-	reason        *CloseError   // see CloseReason
-	closed        bool          // nothing more is written
-	done          chan struct{} // closed at the same time as the field closed is set
+	closing *farewell     // if not nil, no more frames are accepted
+	reason  *CloseError   // see CloseReason
+	closed  bool          // nothing more is written
+	done    chan struct{} // closed at the same time as the field closed is set
 
 	writable      chan struct{} // closed to wake WaitWritable; nil if there are no waiters
 	writeDeadline time.Time     // deadline currently set on netConn
 }
+
+// farewell is the last output of a stream that is shutting down.
+type farewell struct {
+	goodbye  []byte    // final frame; nil once it is being written
+	deadline time.Time // for all remaining writes
+}
+
+// isClosingLocked reports whether the stream has stopped accepting frames.
+func (s *Stream) isClosingLocked() bool { return s.closing != nil || s.closed }
 
 // NewStream returns a stream for c. Its buffers are charged to budget, unless budget is nil. The
 // stream accepts frames of up to [wire.MaxHelloSize] bytes until [Stream.SetMaxFrameSize] is
 // called.
 func NewStream(c net.Conn, workers *Workers, limits *Limits, budget *Budget) *Stream {
 	s := &Stream{
-		netConn: c, nonblockingWriter: socket.NewWriter(c), workers: workers, limits: limits, budget: budget,
-		done: make(chan struct{}),
+		netConn: c, nonblockingWriter: socket.NewWriter(c), workers: workers, limits: limits,
+		account: account{budget: budget}, done: make(chan struct{}),
 	}
 	s.source = source{stream: s, reader: socket.NewReader(c), idleTimeout: limits.IdleTimeout}
-	s.in = wire.NewReader(&s.source, wire.MaxHelloSize)
+	s.source.frames = wire.NewReader(&s.source, wire.MaxHelloSize)
 	s.flushFunc = s.flush
 	return s
 }
@@ -126,14 +127,14 @@ func (s *Stream) Reconfigure(limits *Limits, budget *Budget) {
 	defer s.mu.Unlock()
 	s.limits = limits
 	s.source.idleTimeout = limits.IdleTimeout
-	s.budget = budget
+	s.account.budget = budget
 }
 
 // SetIdleTimeout overrides [Limits.IdleTimeout]. Only the reader may call it.
 func (s *Stream) SetIdleTimeout(d time.Duration) { s.source.idleTimeout = d }
 
 // SetMaxFrameSize sets the maximum size of incoming frames. Only the reader may call it.
-func (s *Stream) SetMaxFrameSize(n int) { s.in.SetLimit(n) }
+func (s *Stream) SetMaxFrameSize(n int) { s.source.frames.SetLimit(n) }
 
 // DisableBackpressure makes the stream read regardless of its unwritten output. On a connection
 // between nodes, the side that sends requests must call it. Otherwise each side could wait for the
@@ -155,12 +156,12 @@ func (s *Stream) SetWorkers(w *Workers) {
 
 // ReadHandshake reads a message before [Stream.EndHandshake]. The caller is responsible for setting
 // a deadline on the connection.
-func (s *Stream) ReadHandshake() (wire.Message, error) { return s.in.Read() }
+func (s *Stream) ReadHandshake() (wire.Message, error) { return s.source.frames.Read() }
 
 // EndHandshake enables read-ahead and the body and idle timeouts. Only the reader may call it.
 func (s *Stream) EndHandshake() {
 	s.source.handshakeDone = true
-	s.in.SetReadAhead(readAheadBytes)
+	s.source.frames.SetReadAhead(readAheadBytes)
 }
 
 // Read waits until the stream has capacity for a response, and then returns the next message. A
@@ -169,12 +170,12 @@ func (s *Stream) Read() (wire.Message, error) {
 	if err := s.WaitWritable(); err != nil {
 		return nil, err
 	}
-	m, err := s.in.Read()
+	m, err := s.source.frames.Read()
 	s.source.endFrame()
 	if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return m, err
 	}
-	if s.in.Buffered() > 0 {
+	if s.source.frames.Buffered() > 0 {
 		return nil, NewCloseError(wire.TooSlow, "frame not received in full within "+s.limits.BodyTimeout.String())
 	}
 	return nil, NewCloseError(wire.TooSlow, "connection idle for "+s.source.idleTimeout.String())
@@ -185,11 +186,11 @@ func (s *Stream) Read() (wire.Message, error) {
 func (s *Stream) WaitWritable() error {
 	for {
 		s.mu.Lock()
-		if s.closing || s.closed {
+		if s.isClosingLocked() {
 			s.mu.Unlock()
 			return ErrClosing
 		}
-		if s.noBackpressure || s.unwrittenLocked() < highWaterBytes {
+		if s.noBackpressure || s.out.unwritten() < highWaterBytes {
 			s.mu.Unlock()
 			return nil
 		}
@@ -201,9 +202,6 @@ func (s *Stream) WaitWritable() error {
 		<-writable
 	}
 }
-
-// unwrittenLocked returns the size of the output that is queued or being written.
-func (s *Stream) unwrittenLocked() int { return len(s.urgent) + len(s.bulk) + s.writingBytes }
 
 // notifyWritableLocked wakes the callers of WaitWritable.
 func (s *Stream) notifyWritableLocked() {
@@ -218,10 +216,10 @@ func (s *Stream) notifyWritableLocked() {
 func (s *Stream) Send(m wire.Message, urgent bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing || s.closed {
+	if s.isClosingLocked() {
 		return nil
 	}
-	q := s.queueLocked(urgent)
+	q := s.out.queue(urgent)
 	b, err := wire.Append(*q, m)
 	if err != nil {
 		return err
@@ -236,10 +234,10 @@ func (s *Stream) Send(m wire.Message, urgent bool) error {
 func (s *Stream) SendFrames(frames []byte, urgent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing || s.closed || len(frames) == 0 {
+	if s.isClosingLocked() || len(frames) == 0 {
 		return
 	}
-	q := s.queueLocked(urgent)
+	q := s.out.queue(urgent)
 	*q = append(*q, frames...)
 	s.checkOverflowLocked()
 	s.scheduleWriteLocked()
@@ -248,9 +246,8 @@ func (s *Stream) SendFrames(frames []byte, urgent bool) {
 // checkOverflowLocked discards the queued output and shuts the stream down if the output exceeds
 // the limit.
 func (s *Stream) checkOverflowLocked() {
-	if len(s.urgent)+len(s.bulk) > s.limits.QueueBytes {
-		s.urgent = nil
-		s.bulk = nil
+	if s.out.queued() > s.limits.QueueBytes {
+		s.out.discard()
 		s.fillPending = false
 		s.shutdownLocked(NewCloseError(wire.TooSlow, "unread output exceeds the node's queue limit"))
 	}
@@ -260,7 +257,7 @@ func (s *Stream) checkOverflowLocked() {
 func (s *Stream) Wake() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.closing && !s.closed {
+	if !s.isClosingLocked() {
 		s.fillPending = true
 		s.scheduleWriteLocked()
 	}
@@ -271,19 +268,18 @@ func (s *Stream) Wake() {
 func (s *Stream) Shutdown(reason *CloseError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.closing && !s.closed {
+	if !s.isClosingLocked() {
 		s.shutdownLocked(reason)
 		s.scheduleWriteLocked()
 	}
 }
 
 func (s *Stream) shutdownLocked(reason *CloseError) {
-	s.closing = true
-	s.closeDeadline = time.Now().Add(s.limits.WriteTimeout)
+	s.closing = &farewell{deadline: time.Now().Add(s.limits.WriteTimeout)}
 	s.reason = reason
 	s.notifyWritableLocked()
 	if b, err := wire.Append(nil, &wire.Goodbye{Code: reason.Code, Text: wire.TruncateText(reason.Text)}); err == nil {
-		s.goodbye = b
+		s.closing.goodbye = b
 	}
 }
 
@@ -310,8 +306,7 @@ func (s *Stream) closeLocked() {
 		return
 	}
 	s.closed = true
-	s.urgent = nil
-	s.bulk = nil
+	s.out.discard()
 	s.updateBudgetLocked()
 	s.notifyWritableLocked()
 	close(s.done)

@@ -1,56 +1,19 @@
 package conn
 
 import (
-	"encoding/binary"
 	"errors"
 	"os"
-	"sync"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 const (
-	// bufferSize is the initial capacity of a queue. It fits a few dozen typical responses.
-	bufferSize = 2 << 10
-	// maxBulkBytes limits the bulk output in one batch, and thus the delay of urgent frames.
-	maxBulkBytes = 64 << 10
 	// chunkSize is the maximum size of a blocking write. Each completed chunk counts as progress.
 	chunkSize = 64 << 10
 	// maxWorkerBatches is the number of batches that a worker writes to one stream in a row.
 	maxWorkerBatches = 4
 )
-
-// bufferPool holds the backing arrays of queues. It stores array pointers, because storing a slice
-// in a sync.Pool allocates.
-var bufferPool = sync.Pool{New: func() any { return new([bufferSize]byte) }}
-
-func getBuffer() []byte {
-	array, ok := bufferPool.Get().(*[bufferSize]byte)
-	if !ok {
-		return nil
-	}
-	return array[:0]
-}
-
-// putBuffer returns b to the pool, unless it has grown.
-func putBuffer(b []byte) {
-	if cap(b) == bufferSize {
-		bufferPool.Put((*[bufferSize]byte)(b[:bufferSize]))
-	}
-}
-
-// queueLocked returns the urgent or the bulk queue, allocating its buffer if necessary.
-func (s *Stream) queueLocked(urgent bool) *[]byte {
-	q := &s.bulk
-	if urgent {
-		q = &s.urgent
-	}
-	if cap(*q) == 0 {
-		*q = getBuffer()
-	}
-	return q
-}
 
 // scheduleWriteLocked passes the stream to the workers, unless it already has a writer.
 func (s *Stream) scheduleWriteLocked() {
@@ -136,8 +99,8 @@ func (s *Stream) writeBatch(batch []byte) error {
 			return err
 		}
 		batch = batch[n:]
-		if len(batch) > 0 && s.budget != nil {
-			s.budget.recordProgress(s)
+		if len(batch) > 0 && s.account.budget != nil {
+			s.account.budget.recordProgress(s)
 		}
 	}
 	return nil
@@ -177,25 +140,25 @@ func (s *Stream) dequeue(previous []byte) (batch []byte, finished bool) {
 	defer s.mu.Unlock()
 	defer s.updateBudgetLocked()
 	putBuffer(previous)
-	s.writingBytes = 0
+	s.out.writingBytes = 0
 	if s.fillPending && !s.closed {
 		s.fillLocked()
 	}
 	switch {
 	case s.closed:
-	case len(s.urgent)+len(s.bulk) > 0:
-		batch = s.takeBatchLocked()
-	default:
-		batch, s.goodbye = s.goodbye, nil
+	case s.out.queued() > 0:
+		batch = s.out.takeBatch()
+	case s.closing != nil:
+		batch, s.closing.goodbye = s.closing.goodbye, nil
 	}
 	if len(batch) == 0 {
 		s.notifyWritableLocked()
-		finished = s.closing && !s.closed
+		finished = s.closing != nil && !s.closed
 		s.writing = finished
 		return nil, finished
 	}
-	s.writingBytes = len(batch)
-	if s.unwrittenLocked() < highWaterBytes {
+	s.out.writingBytes = len(batch)
+	if s.out.unwritten() < highWaterBytes {
 		s.notifyWritableLocked()
 	}
 	return batch, false
@@ -208,7 +171,7 @@ func (s *Stream) fillLocked() {
 	frames := s.fill(getBuffer())
 	s.mu.Lock()
 	if !s.closed {
-		s.bulk = append(*s.queueLocked(false), frames...)
+		s.out.bulk = append(*s.out.queue(false), frames...)
 	}
 	putBuffer(frames)
 }
@@ -229,45 +192,6 @@ func (s *Stream) finishShutdown() {
 	_ = s.netConn.SetReadDeadline(time.Unix(1, 0))
 }
 
-// takeBatchLocked removes and returns all urgent frames, followed by about maxBulkBytes of bulk
-// frames. It avoids copying if the batch is exactly one of the queues.
-func (s *Stream) takeBatchLocked() []byte {
-	n := framePrefixLen(s.bulk, maxBulkBytes)
-	switch {
-	case len(s.urgent) == 0 && n == len(s.bulk):
-		batch := s.bulk
-		s.bulk = nil
-		return batch
-	case n == 0:
-		batch := s.urgent
-		s.urgent = nil
-		return batch
-	}
-	batch := append(getBuffer(), s.urgent...)
-	batch = append(batch, s.bulk[:n]...)
-	putBuffer(s.urgent)
-	s.urgent = nil
-	s.bulk = s.bulk[n:]
-	if len(s.bulk) == 0 {
-		s.bulk = nil
-	}
-	return batch
-}
-
-// framePrefixLen returns the length of the longest run of frames at the start of b that fits in
-// limit bytes. The first frame is included regardless of its size.
-func framePrefixLen(b []byte, limit int) int {
-	n := 0
-	for n < len(b) {
-		size := 4 + int(binary.BigEndian.Uint32(b[n:]))
-		if n > 0 && n+size > limit {
-			break
-		}
-		n += size
-	}
-	return n
-}
-
 // updateWriteDeadline sets the deadline for the next write, if it has to change.
 //
 // Setting a deadline costs more than sending a message. A write that cannot block therefore has no
@@ -277,8 +201,8 @@ func (s *Stream) updateWriteDeadline(mayBlock bool) {
 	s.mu.Lock()
 	previous := s.writeDeadline
 	switch {
-	case s.closing:
-		s.writeDeadline = s.closeDeadline
+	case s.closing != nil:
+		s.writeDeadline = s.closing.deadline
 	case !mayBlock:
 		s.writeDeadline = time.Time{}
 	case time.Until(previous) < s.limits.WriteTimeout:
