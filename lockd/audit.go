@@ -10,7 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/internal/frontend/httpapi"
-	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
@@ -87,7 +87,7 @@ type AuditOptions struct {
 type AuditKey = nodetypes.AuditKey
 
 // auditClientRequest passes a record from the client port to Config.Audit.
-func (c *Config) auditClientRequest(a server.AuditRecord) {
+func (c *Config) auditClientRequest(a request.AuditRecord) {
 	r := AuditRecord{
 		Time:         time.Now(),
 		Identity:     a.Identity,

@@ -5,16 +5,17 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/budget"
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/command"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// checkGrowth returns an error if the memory or disk budget has no capacity for command.
-func (m *member) checkGrowth(command []byte) error {
+// checkGrowth returns an error if the memory or disk budget has no capacity for a command.
+func (m *member) checkGrowth(data []byte) error {
 	if !m.isLeader() {
 		return nil // only the leader enforces the budgets
 	}
-	if err := m.storage.budget.CheckGrowth(command); err != nil {
-		return server.StateFullError(err.Error())
+	if err := m.storage.budget.CheckGrowth(data); err != nil {
+		return command.StateFullError(err.Error())
 	}
 	return m.disk.CheckGrowth()
 }

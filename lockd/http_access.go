@@ -8,7 +8,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/frontend/httpinput"
-	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/policy"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
@@ -158,7 +158,7 @@ func certificateNames(r *http.Request) []string {
 	if r.TLS == nil {
 		return nil
 	}
-	return server.CertNames(r.TLS.VerifiedChains)
+	return policy.CertNames(r.TLS.VerifiedChains)
 }
 
 // authorize returns an error if the caller may not use the requested admin endpoint. The result

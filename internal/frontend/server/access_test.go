@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -414,7 +415,7 @@ func TestAuditRecordsChangesAndDenials(t *testing.T) {
 	var got []string
 	cluster := newTestCluster(t, 1, func(o *server.Options) {
 		o.Access = func() *access.Rules { return rules }
-		o.Events.Audit = func(a server.AuditRecord) {
+		o.Events.Audit = func(a request.AuditRecord) {
 			mu.Lock()
 			defer mu.Unlock()
 			if a.Address == "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -149,12 +150,12 @@ func TestFutureTokenIsNotForwarded(t *testing.T) {
 func TestAuditHasAllNamesAndOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		records := map[string]server.AuditRecord{}
+		records := map[string]request.AuditRecord{}
 		cluster := newRestrictedCluster(t, func(o *server.Options) {
-			o.Events.Audit = func(a server.AuditRecord) {
+			o.Events.Audit = func(a request.AuditRecord) {
 				mu.Lock()
 				defer mu.Unlock()
-				records[a.Type.String()+" "+a.Code.String()] = server.AuditRecord{
+				records[a.Type.String()+" "+a.Code.String()] = request.AuditRecord{
 					Name: a.Name, Names: a.Names, Token: a.Token, Options: a.Options,
 				}
 			}
@@ -182,17 +183,17 @@ func TestAuditHasAllNamesAndOptions(t *testing.T) {
 
 		mu.Lock()
 		defer mu.Unlock()
-		for key, want := range map[string]server.AuditRecord{
-			"Acquire queued": {Name: names[0], Options: server.AuditOptions{
+		for key, want := range map[string]request.AuditRecord{
+			"Acquire queued": {Name: names[0], Options: request.AuditOptions{
 				Session: ref.Index, Mode: "exclusive", Priority: 7, Lease: true, TTL: 60_000, Wait: -1,
 			}},
-			"Acquire granted": {Name: names[0], Token: token + 1, Options: server.AuditOptions{
+			"Acquire granted": {Name: names[0], Token: token + 1, Options: request.AuditOptions{
 				Session: ref.Index, Mode: "exclusive", Lease: true,
 			}},
-			"Break forbidden": {Name: "tmp/x", Token: token, Options: server.AuditOptions{
+			"Break forbidden": {Name: "tmp/x", Token: token, Options: request.AuditOptions{
 				Grace: 1000, By: "bob", BreakReason: "stuck",
 			}},
-			"Break ok": {Name: "tmp/x", Token: token, Options: server.AuditOptions{Now: true}},
+			"Break ok": {Name: "tmp/x", Token: token, Options: request.AuditOptions{Now: true}},
 		} {
 			want.Names = names
 			if diff := cmp.Diff(want, records[key]); diff != "" {
@@ -247,9 +248,9 @@ func TestLeaseLookupWaitsForLaggingNode(t *testing.T) {
 
 func TestAuditOfDeniedReadIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		records := make(chan server.AuditRecord, 1)
+		records := make(chan request.AuditRecord, 1)
 		cluster := newRestrictedCluster(t, func(o *server.Options) {
-			o.Events.Audit = func(a server.AuditRecord) { records <- a }
+			o.Events.Audit = func(a request.AuditRecord) { records <- a }
 		})
 		b := cluster.connectAs("b")
 		tokens := slices.Repeat([]wire.Token{{Name: "tmp/x", Token: 1}}, wire.MaxTokens)

@@ -1,28 +1,71 @@
 package server
 
 import (
-	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/admission"
+	"github.com/lockd/lockd/internal/frontend/server/command"
 	"github.com/lockd/lockd/internal/frontend/server/conn"
-	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
-	"github.com/lockd/lockd/internal/frontend/server/overload"
-	"github.com/lockd/lockd/internal/frontend/server/quota"
+	"github.com/lockd/lockd/internal/frontend/server/link"
+	"github.com/lockd/lockd/internal/frontend/server/local"
+	"github.com/lockd/lockd/internal/frontend/server/policy"
+	"github.com/lockd/lockd/internal/frontend/server/reads"
+	"github.com/lockd/lockd/internal/frontend/server/request"
+	"github.com/lockd/lockd/internal/frontend/server/subscription"
 	"github.com/lockd/lockd/internal/frontend/server/watch"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/access"
 )
 
+// readOnlyIdleTimeout is the idle timeout of read-only connections.
+const readOnlyIdleTimeout = 5 * time.Second
+
+// removedClientGrace is how long a removed node keeps a client's connection open after it has
+// rejected a request, so that pipelined requests get a response too.
+const removedClientGrace = 100 * time.Millisecond
+
+// connLimitText is the error text for a client that exceeds the node's connection limit.
+const connLimitText = "node has reached its connection limit; retry in a second or use another node"
+
+// clientHandler serves the connections of clients. It passes each message to the part of the server
+// that is responsible for it.
+type clientHandler struct {
+	opts      *Options
+	replica   *local.Replica
+	requests  *request.Tracker
+	tracer    request.Tracer
+	admission *admission.Controller[*conn.Stream]
+	buffers   *conn.Budget
+	clients   *clientSet
+
+	policy        *policy.Policy
+	subscriptions *subscription.Hub
+	keepAlives    *link.Batcher
+	commands      *command.Pipeline
+	reads         *reads.Service
+	watches       *watchService
+
+	queries          sync.WaitGroup // tracks the goroutines that serve queries
+	deferredReleases atomic.Int64   // see maxDeferredReleases
+}
+
 // client is the server's side of a client connection. The comments refer to the goroutine that runs
-// serveClient as "the reader".
+// clientHandler.serve as "the reader".
 type client struct {
 	*conn.Stream
-	principal
-	server   *Server
+	handler   *clientHandler
+	principal *policy.Principal
+	events    *subscription.Subscriber
+	sender    command.Sender
+
 	inFlight atomic.Int32
 	queries  atomic.Int32 // the part of inFlight that is not commands
 	// readOnly is set if the connection was admitted beyond the connection limit of the node or of
@@ -33,46 +76,28 @@ type client struct {
 	goodbyeScheduled bool
 	deferred         deferredClose // only the reader uses this field
 
-	acquisitions overload.Flow[commandKey, *command] // commands waiting at the overload gate
-
-	flow  fairqueue.Flow[*command] // commands waiting in the fair queue
-	quota quota.Conn               // counts the connection toward its identity's limit
-	// The next three fields are guarded by subscriptions.mu.
-	topics              map[topic]subscription
-	leaseTopics         int  // number of topics that are leases
-	subscriptionsClosed bool // no new subscriptions are accepted
-
-	// newestBreak is the highest fencing token among the broken session holds that this client has
-	// been notified of. See recordBreak.
-	newestBreak atomic.Uint64
-
 	linearizableReads, staleReads *queryQueue // created by the reader on first use
 
 	watcher     atomic.Pointer[watch.Watcher] // nil if the client has no watch
 	watchClosed atomic.Bool                   // set by unwatch
 }
 
-var errGoodbye = errors.New("server: peer sent Goodbye")
-
-// connLimitText is the error text for a client that exceeds the node's connection limit.
-const connLimitText = "node has reached its connection limit; retry in a second or use another node"
-
-// serveClient serves a client until its connection ends. It sends a Welcome even if this node was
-// removed from the cluster, because a client with no other endpoint needs the node list in the
-// Welcome to reach the cluster.
-func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wire.Hello, readOnly bool) error {
+// serve serves a client until its connection ends. It sends a Welcome even if this node was removed
+// from the cluster, because a client with no other endpoint needs the node list in the Welcome to
+// reach the cluster.
+func (h *clientHandler) serve(ctx context.Context, stream *conn.Stream, hello *wire.Hello, readOnly bool) error {
 	limitSendBuffer(stream.NetConn())
-	c := &client{Stream: stream, server: s, readOnly: readOnly}
-	c.setAuthInfo(stream, hello)
-	if _, err := c.identify(s); err != nil {
-		if s.opts.Events.Audit != nil {
-			c.audit(AuditRecord{Type: hello.Type(), Code: wire.Unauthenticated, Text: err.Error()})
-		}
+	principal := h.policy.NewPrincipal(newCaller(stream.NetConn(), hello))
+	c := &client{
+		Stream: stream, handler: h, principal: principal, readOnly: readOnly,
+		events: h.subscriptions.NewSubscriber(stream, principal), sender: command.Sender{Principal: principal},
+	}
+	if err := principal.Identify(); err != nil {
 		return conn.NewCloseError(wire.Unauthenticated, err.Error())
 	}
-	defer s.quotas.Disconnect(&c.quota)
-	if identity := c.identity.Load(); !s.quotas.Connect(&c.quota, identity) {
-		c.readOnly = readOnly || (hello.Sessionless && s.admission.MakeReadOnly(stream))
+	defer principal.Disconnect()
+	if identity := principal.Identity(); !principal.Connect() {
+		c.readOnly = readOnly || (hello.Sessionless && h.admission.MakeReadOnly(stream))
 		if !c.readOnly {
 			text := fmt.Sprintf("%s has reached its quota of %d connections to this node",
 				identity.Name, identity.Quota.Connections)
@@ -82,12 +107,7 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	if c.readOnly {
 		stream.SetIdleTimeout(readOnlyIdleTimeout)
 	}
-	clock := s.clock()
-	s.mu.Lock()
-	err := stream.Send(s.newWelcomeLocked(hello, clock), true)
-	s.clients[c] = struct{}{} // from now on, the client receives node list updates
-	s.hasClients.Store(true)
-	s.mu.Unlock()
+	err := h.clients.add(c, hello)
 	for err == nil {
 		var m wire.Message
 		if m, err = stream.Read(); err == nil {
@@ -101,25 +121,34 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	return err
 }
 
+// newCaller returns the credential and the certificate names that a client has presented.
+func newCaller(c net.Conn, hello *wire.Hello) policy.Caller {
+	caller := policy.Caller{Address: c.RemoteAddr(), Credential: hello.Credential}
+	switch c := c.(type) {
+	case interface{ ConnectionState() tls.ConnectionState }:
+		caller.CertNames = policy.CertNames(c.ConnectionState().VerifiedChains)
+	case *inProcessConn:
+		caller.CertNames, caller.IsHTTP = c.certNames, true
+	}
+	return caller
+}
+
 // close unregisters the connection and reports its sessions to the leader as disconnected. A
 // session with a disconnect grace period is always reported. A session without one is reported only
 // if the client closed the connection and the session has no other connection to this node.
 func (c *client) close() {
-	closedByClient := c.CloseReason() == nil && !c.server.draining.Load()
-	c.server.mu.Lock()
-	delete(c.server.clients, c)
-	c.server.hasClients.Store(len(c.server.clients) > 0)
-	c.server.mu.Unlock()
+	closedByClient := c.CloseReason() == nil && !c.handler.requests.IsDraining()
+	c.handler.clients.remove(c)
 	c.unwatch()
-	c.server.rejectWithdrawn(c.server.acquisitions.WithdrawAll(&c.acquisitions))
-	disconnected, otherSessions := c.server.subscriptions.unsubscribeAll(c)
+	c.handler.commands.Withdraw(&c.sender)
+	disconnected, otherSessions := c.events.Close()
 	if !closedByClient {
 		disconnected, otherSessions = nil, append(otherSessions, disconnected...)
 	}
 	if len(disconnected)+len(otherSessions) == 0 {
 		return
 	}
-	c.server.opts.State.View(func(t *locktable.Table) {
+	c.handler.replica.View(func(t *locktable.Table) {
 		for _, ref := range otherSessions {
 			// If this node has not applied the session's Open yet, assume that the session has a
 			// disconnect grace period.
@@ -128,7 +157,7 @@ func (c *client) close() {
 			}
 		}
 	})
-	c.server.keepAlives.reportDisconnected(disconnected)
+	c.handler.keepAlives.ReportDisconnected(disconnected)
 }
 
 // handleReadError handles an error from reading a frame. A malformed body does not end the
@@ -139,14 +168,14 @@ func (c *client) handleReadError(err error) error {
 	if !errors.As(err, &bodyErr) {
 		return err
 	}
-	c.server.reportMalformed(bodyErr.Type)
+	c.handler.opts.Events.reportMalformed(bodyErr.Type)
 	switch {
 	case isNodeMessage(bodyErr.Type):
 		return nodeOnlyError(bodyErr.Type)
 	case bodyErr.IsRequest():
-		c.reject(bodyErr.Type, bodyErr.ID, rejection(wire.Malformed, 0, err.Error()))
+		c.reject(bodyErr.Type, bodyErr.ID, request.Reject(wire.Malformed, 0, err.Error()))
 	case bodyErr.Type == wire.TypeKeepAlive:
-		c.reject(bodyErr.Type, 0, rejection(wire.Malformed, 0, err.Error()))
+		c.reject(bodyErr.Type, 0, request.Reject(wire.Malformed, 0, err.Error()))
 	}
 	return nil
 }
@@ -160,51 +189,47 @@ func nodeOnlyError(t wire.Type) error {
 
 // handle processes one message from the client. An error ends the connection.
 func (c *client) handle(ctx context.Context, m wire.Message) error {
-	if removed := c.server.removed.Load(); removed != nil && m.Type() != wire.TypeStatus {
+	if removed := c.handler.clients.removed.Load(); removed != nil && m.Type() != wire.TypeStatus {
 		return c.rejectRemoved(m, removed)
 	}
-	if c.server.isOutdated() && m.Type() != wire.TypeStatus {
+	if c.handler.replica.IsOutdated() && m.Type() != wire.TypeStatus {
 		return c.rejectOutdated(m)
 	}
-	if c.readOnly && !allowedReadOnly(m.Type()) {
-		if !c.server.quotas.Connect(&c.quota, c.identity.Load()) || !c.server.admission.MakeRegular(c.Stream) {
+	if c.readOnly && !request.AllowedReadOnly(m.Type()) {
+		if !c.principal.Connect() || !c.handler.admission.MakeRegular(c.Stream) {
 			return c.rejectReadOnly(m)
 		}
 		c.readOnly = false
-		c.SetIdleTimeout(c.server.opts.Limits.IdleTimeout)
+		c.SetIdleTimeout(c.handler.opts.Limits.IdleTimeout)
 	}
 	switch m := m.(type) {
 	case *wire.KeepAlive:
 		switch {
 		case c.rejectIfDenied(m, 0, ""):
-		case !c.subscribe(topic{session: m.Session.ID}, m.Session.Index):
+		case !c.events.Subscribe(request.Topic{Session: m.Session.ID}, m.Session.Index):
 			c.reject(m.Type(), 0, c.subscriptionLimitError())
-		case !c.server.keepAlives.add(c, m):
-			const text = "too many keepalives are waiting for the leader"
-			c.reject(m.Type(), 0, rejection(wire.Overloaded, overloadRetryAfter, text))
+		case !c.handler.keepAlives.Add(c.events, m):
+			c.reject(m.Type(), 0, request.Overloaded("too many keepalives are waiting for the leader"))
 		}
 		return nil
 	case *wire.Hello:
 		return conn.NewCloseError(wire.OutOfSync, "duplicate Hello")
 	case *wire.Goodbye:
-		return errGoodbye
+		return conn.ErrGoodbye
 	case *wire.Unknown:
 		if m.IsRequest() {
-			c.reject(m.Kind, m.ID, rejection(wire.Unsupported, 0, fmt.Sprintf("unsupported request type %s", m.Kind)))
+			text := fmt.Sprintf("unsupported request type %s", m.Kind)
+			c.reject(m.Kind, m.ID, request.Reject(wire.Unsupported, 0, text))
 			return nil
 		}
 	}
 	if isNodeMessage(m.Type()) {
 		return nodeOnlyError(m.Type())
 	}
-	if info, cmd := toCommand(m); cmd != nil {
-		var ok bool
-		info.audit, ok = c.authorize(ctx, m, &info)
-		if ok {
-			c.handleCommand(ctx, m.Type(), info, cmd)
-		}
-	} else if q, ok := toQuery(m); ok && !c.rejectIfDenied(m, q.id, q.name) {
-		q.identity = c.identity.Load()
+	if info, cmd := request.ToCommand(m); cmd != nil {
+		c.handleCommand(ctx, m, info, cmd)
+	} else if q, ok := request.ToQuery(m); ok && !c.rejectIfDenied(m, q.ID, q.Name) {
+		q.Identity = c.principal.Identity()
 		c.handleQuery(ctx, q)
 	}
 	return nil // unknown and server-to-client messages are ignored
@@ -213,36 +238,91 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 // rejectReadOnly ends a read-only connection that sent a message it is not allowed to send. If the
 // message is a request, it gets a response first.
 func (c *client) rejectReadOnly(m wire.Message) error {
-	if id, ok := requestID(m); ok {
-		c.reject(m.Type(), id, rejection(wire.Overloaded, overloadRetryAfter, connLimitText))
+	if id, ok := request.ID(m); ok {
+		c.reject(m.Type(), id, request.Overloaded(connLimitText))
 	}
 	return conn.NewCloseError(wire.Overloaded, connLimitText)
 }
 
-// requestID returns the ID of a command or query, and false for any other message.
-func requestID(m wire.Message) (id uint64, ok bool) {
-	if info, cmd := toCommand(m); cmd != nil {
-		return info.id, true
+// rejectRemoved handles a message that arrives after this node was removed from the cluster. It
+// rejects a request explicitly before the connection closes. Without that response, the client
+// could not determine whether the request was executed.
+func (c *client) rejectRemoved(m wire.Message, goodbye *conn.CloseError) error {
+	if !c.goodbyeScheduled {
+		c.goodbyeScheduled = true
+		time.AfterFunc(removedClientGrace, func() { c.Shutdown(goodbye) })
 	}
-	if q, ok := toQuery(m); ok {
-		return q.id, true
+	if m.Type() == wire.TypeGoodbye {
+		return conn.ErrGoodbye
 	}
-	return 0, false
+	if id, ok := request.ID(m); ok {
+		c.reject(m.Type(), id, request.Reject(goodbye.Code, 0, goodbye.Text))
+	}
+	return nil
+}
+
+// rejectOutdated handles a message that arrives while the state is outdated. A keepalive, like
+// any message without a response, ends the connection. The client then renews its session on
+// another node at once.
+func (c *client) rejectOutdated(m wire.Message) error {
+	text := "the node has started, but has not caught up with a leader"
+	if c.handler.opts.UpgradeError != nil {
+		if err := c.handler.opts.UpgradeError(); err != nil {
+			text = err.Error()
+		}
+	}
+	if id, ok := request.ID(m); ok {
+		c.reject(m.Type(), id, request.Reject(wire.NoLeader, request.NoLeaderRetryAfter, text))
+		return nil
+	}
+	return conn.NewCloseError(wire.ShuttingDown, text)
+}
+
+// rejectIfDenied rejects request id if the access rules do not allow it, and reports whether the
+// request was rejected.
+func (c *client) rejectIfDenied(m wire.Message, id uint64, firstName string) bool {
+	res := c.principal.Check(m, firstName)
+	if res != nil {
+		c.reject(m.Type(), id, res)
+	}
+	return res != nil
+}
+
+// recheckAccess closes the connection if the current rules no longer recognize the client, or no
+// longer allow its watch or one of its queued requests. Closing the connection also ends a
+// forbidden queued request: the client reconnects and retries it, the retry is rejected, and the
+// client then cancels the request.
+func (c *client) recheckAccess() {
+	identity, err := c.principal.Reidentify()
+	if err != nil {
+		c.Shutdown(conn.NewCloseError(wire.Unauthenticated, err.Error()))
+		return
+	}
+	if w := c.watcher.Load(); w != nil {
+		if _, ok := identity.Allows(access.Watch, w.Name()); !ok {
+			c.Shutdown(conn.NewCloseError(wire.Forbidden,
+				fmt.Sprintf("%s is no longer allowed to watch %q", identity.Name, w.Name())))
+		}
+	}
+	if name, ok := c.handler.policy.FindForbiddenWait(identity, c.events.Sessions()); ok {
+		c.Shutdown(conn.NewCloseError(wire.Forbidden,
+			fmt.Sprintf("%s is no longer allowed to hold %q", identity.Name, name)))
+	}
 }
 
 // startRequest counts a request as in flight, or returns a rejection. The given number of requests
 // do not count toward the limit.
-func (c *client) startRequest(exempt int32) *result {
-	if c.server.draining.Load() {
-		return rejection(wire.ShuttingDown, 0, "the node is shutting down")
+func (c *client) startRequest(exempt int32) *request.Result {
+	if c.handler.requests.IsDraining() {
+		return request.ShuttingDown()
 	}
-	if int(c.inFlight.Add(1)-exempt) > c.server.opts.Limits.InFlight {
+	limit := c.handler.opts.Limits.InFlight
+	if int(c.inFlight.Add(1)-exempt) > limit {
 		c.inFlight.Add(-1)
-		return rejection(wire.Overloaded, overloadRetryAfter,
-			fmt.Sprintf("connection has reached its limit of %d requests in flight", c.server.opts.Limits.InFlight))
+		return request.Overloaded(fmt.Sprintf("connection has reached its limit of %d requests in flight", limit))
 	}
-	c.server.inFlight.Add(1)
-	signal(c.server.activity)
+	c.handler.requests.Start()
+	c.handler.requests.NoteActivity()
 	return nil
 }
 
@@ -250,161 +330,30 @@ func (c *client) startRequest(exempt int32) *result {
 // Events.Request.
 func (c *client) endRequest(r Request, arrived time.Time) {
 	c.inFlight.Add(-1)
-	if c.server.opts.Events.Request != nil {
+	if c.handler.opts.Events.Request != nil {
 		r.Duration = time.Since(arrived)
-		c.server.opts.Events.Request(r)
+		c.handler.opts.Events.Request(r)
 	}
 }
 
-// requestDone marks a request as complete. It must be called after the response is queued, because
-// Drain closes all connections as soon as no requests remain.
-func (s *Server) requestDone() {
-	s.inFlight.Add(-1)
-	s.notifyDrain()
-}
-
-func (c *client) subscriptionLimitError() *result {
-	maxSessions := c.server.opts.Limits.Lives
+func (c *client) subscriptionLimitError() *request.Result {
+	maxSessions := c.handler.opts.Limits.Lives
 	text := fmt.Sprintf("connection has reached its limit of %d sessions; use another connection", maxSessions)
-	return rejection(wire.Overloaded, overloadRetryAfter, text)
+	return request.Overloaded(text)
 }
 
 // reject responds to a request that was not admitted. A KeepAlive has no request ID, so its failure
 // uses ID 0.
-func (c *client) reject(t wire.Type, id uint64, res *result) {
-	if c.server.opts.Events.Request != nil {
-		c.server.opts.Events.Request(Request{Type: t, Code: res.outcome.Code})
-	}
-	c.send(res.failure(id))
-	if identity := c.identity.Load(); identity != nil {
-		// Sleeping in the reader throttles a client that ignores backoff.
-		time.Sleep(c.server.quotas.RecordRejection(identity))
-	}
-}
-
-// handleCommand validates a command and queues it. It subscribes the connection first, so that the
-// client receives every event that the command causes.
-func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInfo, tableCmd locktable.Command) {
-	quotaName, res := c.checkRate(requestTypes[t].urgent && !info.growsState)
-	if res == nil {
-		// A read must not displace a command, whose retry would follow the later commands.
-		res = c.startRequest(c.queries.Load())
-		if res != nil && quotaName != "" {
-			c.server.quotas.EndCommand(quotaName)
-		}
-	}
-	if res != nil {
-		c.reject(t, info.id, res)
-		if info.done != nil {
-			info.done(res.outcome.Code)
-		}
-		return
-	}
-	cmd := &command{origin: c, info: info, kind: t, arrivedAt: time.Now(), identity: quotaName}
-	c.setAccount(tableCmd)
-	badOptions := c.server.setOptions(tableCmd, info.options, cmd.arrivedAt)
-	cmd.proposal.Data = locktable.Encode(tableCmd)
-	c.server.startCommandSpan(ctx, cmd)
-	res = cmp.Or(c.server.admitCommand(cmd), badOptions)
-	if err := locktable.Validate(tableCmd); res == nil && err != nil {
-		res = rejection(wire.Invalid, 0, err.Error())
-	}
-	if res != nil {
-		c.server.finish(cmd, res)
-		return
-	}
-	if info.topic != (topic{}) && !c.subscribe(info.topic, info.sessionIndex) && info.topic.token == 0 {
-		c.server.finish(cmd, c.subscriptionLimitError())
-		return
-	}
-	if locktable.IsAcquisition(tableCmd) {
-		c.pushAcquisition(cmd, tableCmd)
-	} else {
-		c.schedule(cmd, cmd.arrivedAt)
-	}
-}
-
-// schedule adds a command to the fair queue.
-func (c *client) schedule(cmd *command, now time.Time) {
-	c.server.commands.Push(cmd.identity, &c.flow, cmd, len(cmd.proposal.Data), now)
-}
-
-func (c *client) owner() *Server { return c.server }
-
-// canRespondDirectly implements commandOrigin. It returns false if the connection has other
-// requests in flight, if the command is audited, or if responding may read the lock table.
-//
-// The lock table is read to look up breaks for an Open, for the renewal or takeover of a lease, and
-// for a grant on a connection that has received a break. Writing to a watching connection can read
-// it too.
-func (c *client) canRespondDirectly(cmd *command) bool {
-	readsTable := cmd.kind == wire.TypeOpen || cmd.kind == wire.TypeRenewLease || cmd.kind == wire.TypeTakeLease ||
-		c.newestBreak.Load() != 0 || c.watcher.Load() != nil
-	return c.inFlight.Load() == 1 && cmd.info.audit == nil && !readsTable
-}
-
-// respond implements commandOrigin. It updates the subscriptions before it sends the response.
-func (c *client) respond(cmd *command, res *result) {
-	if cmd.identity != "" {
-		c.server.quotas.EndCommand(cmd.identity)
-	}
-	c.endRequest(Request{Type: cmd.kind, Code: res.outcome.Code, Name: cmd.info.name, Span: cmd.span}, cmd.arrivedAt)
-	c.auditCommand(cmd, res)
-	if res.outcome.Code == wire.Invalid && res.text == "" { // rejected by the lock table
-		res = rejection(wire.Invalid, 0, "seq, target or name: conflicts with another request of the session")
-	}
-	switch {
-	case cmd.info.done != nil:
-		cmd.info.done(res.outcome.Code)
-	case res.outcome.Code.IsFailure() || res.outcome.Code == wire.Invalid:
-		// Invalid is sent as a Failure too, because a Reply cannot carry an error text.
-		c.send(res.failure(cmd.info.id))
-	default:
-		c.updateSubscriptions(cmd, res)
-		c.redactCycle(res.outcome.Cycle)
-		c.sendReply(cmd, &wire.Reply{ID: cmd.info.id, Index: res.index, Clock: res.clock, Outcome: res.outcome})
-	}
-	c.server.requestDone()
-}
-
-// sendReply queues the response to a command that was applied.
-func (c *client) sendReply(cmd *command, r *wire.Reply) {
-	granted := r.Outcome.Code == wire.Granted || r.Outcome.Code == wire.Reentered
-	if cmd.kind == wire.TypeAcquire && granted && r.Outcome.Deadline == 0 {
-		c.sendGrant(cmd.info.topic.session, r)
-		return
-	}
-	if cmd.kind == wire.TypeRenewLease || cmd.kind == wire.TypeTakeLease {
-		c.sendLeaseBreak(cmd, r.Outcome.Code)
-	}
-	c.send(r)
-}
-
-// updateSubscriptions subscribes or unsubscribes the connection according to a command's outcome.
-func (c *client) updateSubscriptions(cmd *command, res *result) {
-	switch {
-	case res.outcome.Code == wire.SessionUnknown:
-		c.server.subscriptions.unsubscribe(c, cmd.info.topic)
-	case cmd.kind == wire.TypeOpen && res.outcome.Code == wire.OK:
-		c.subscribe(cmd.info.topic, res.index)
-	case cmd.kind == wire.TypeReleaseLease || (cmd.kind == wire.TypeRenewLease && res.outcome.Code == wire.Gone):
-		c.server.subscriptions.unsubscribe(c, cmd.info.topic)
-	case res.outcome.Code == wire.Granted && res.outcome.Deadline != 0:
-		c.subscribe(topic{token: res.outcome.Token}, 0)
-	}
-}
-
-// sendUrgent adds a message to the urgent queue. Session events and keepalive responses both use
-// that queue, which preserves their order.
-func (c *client) sendUrgent(event wire.Message) {
-	if err := c.Send(event, true); err != nil {
-		c.server.opts.Logger.Error("failed to encode event", "type", event.Type().String(), "error", err)
-	}
+func (c *client) reject(t wire.Type, id uint64, res *request.Result) {
+	c.handler.opts.Events.reportRequest(Request{Type: t, Code: res.Outcome.Code})
+	c.send(res.Failure(id))
+	// Sleeping in the reader throttles a client that ignores backoff.
+	time.Sleep(c.principal.RecordRejection())
 }
 
 // send adds a response to the bulk queue.
 func (c *client) send(m wire.Message) {
 	if err := c.Send(m, false); err != nil {
-		c.server.opts.Logger.Error("failed to encode response", "type", m.Type().String(), "error", err)
+		c.handler.opts.Logger.Error("failed to encode response", "type", m.Type().String(), "error", err)
 	}
 }

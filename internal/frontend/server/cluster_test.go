@@ -44,8 +44,8 @@ type testCluster struct {
 	term    raft.Term
 }
 
-// testNode is a server together with a fake of the rest of its node. It implements [server.State],
-// [server.Raft] and [server.LocalLeader].
+// testNode is a server together with a fake of the rest of its node. It implements [local.State],
+// [local.Raft] and [local.Leader].
 type testNode struct {
 	cluster *testCluster
 	index   int

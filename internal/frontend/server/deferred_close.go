@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -47,10 +48,10 @@ func isSameAddress(origin string, peer net.Addr) bool {
 }
 
 // deferClose validates and stores a request. Only the reader calls it.
-func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *result) {
-	s := c.server
+func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *request.Result) {
+	h := c.handler
 	closeRequest := &wire.Close{ID: firstDeferredID, Trace: req.Trace, Session: req.Session, Options: req.Options}
-	var res *result
+	var res *request.Result
 	closeRequest.Options, res = checkDeferred(closeRequest)
 	if res != nil {
 		return nil, res
@@ -59,39 +60,39 @@ func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *result)
 		close:     closeRequest,
 		isProxied: req.Origin != "" && !isSameAddress(req.Origin, c.NetConn().RemoteAddr()),
 	}
-	for i, h := range req.Holds {
+	for i, hold := range req.Holds {
 		id := firstDeferredID + 1 + uint64(i)
 		release := &wire.Release{
-			ID: id, Trace: req.Trace, Name: h.Name, Token: h.Token, Options: h.Options,
+			ID: id, Trace: req.Trace, Name: hold.Name, Token: hold.Token, Options: hold.Options,
 			Request: wire.Request{Session: req.Session, Seq: id, Acked: firstDeferredID},
 		}
 		release.Options, res = checkDeferred(release)
 		if res != nil {
-			res.text = fmt.Sprintf("holds[%d]: %s", i, res.text)
+			res.Text = fmt.Sprintf("holds[%d]: %s", i, res.Text)
 			return nil, res
 		}
 		d.releases = append(d.releases, release)
 	}
 	added := int64(len(d.releases) - len(c.deferred.releases))
-	if s.deferredReleases.Add(added) > maxDeferredReleases {
-		s.deferredReleases.Add(-added)
-		return nil, rejection(wire.Overloaded, overloadRetryAfter, "too many releases are waiting for a disconnect")
+	if h.deferredReleases.Add(added) > maxDeferredReleases {
+		h.deferredReleases.Add(-added)
+		return nil, request.Overloaded("too many releases are waiting for a disconnect")
 	}
 	c.deferred = d
-	return &wire.Reply{ID: req.ID, Clock: s.clock(), Outcome: wire.Outcome{Code: wire.OK}}, nil
+	return &wire.Reply{ID: req.ID, Clock: h.replica.Clock(), Outcome: wire.Outcome{Code: wire.OK}}, nil
 }
 
 // checkDeferred validates a command while its client can still receive the error. It returns the
 // options without the unknown ones, which could be large.
-func checkDeferred(m wire.Message) ([]wire.Option, *result) {
-	info, cmd := toCommand(m)
-	options, res := parseOptions(info.options)
+func checkDeferred(m wire.Message) ([]wire.Option, *request.Result) {
+	info, cmd := request.ToCommand(m)
+	options, res := request.ParseOptions(info.Options)
 	if res != nil {
 		return nil, res
 	}
 	locktable.SetOptions(cmd, &options)
 	if err := locktable.Validate(cmd); err != nil {
-		return nil, rejection(wire.Invalid, 0, err.Error())
+		return nil, request.Reject(wire.Invalid, 0, err.Error())
 	}
 	return slices.Collect(options.All), nil
 }
@@ -103,15 +104,15 @@ func (c *client) runDeferredClose(ctx context.Context, readErr error) {
 	if c.deferred.close == nil {
 		return
 	}
-	defer c.server.deferredReleases.Add(-int64(len(c.deferred.releases)))
-	closedByClient := errors.Is(readErr, errGoodbye) || conn.IsClosedByPeer(readErr)
+	defer c.handler.deferredReleases.Add(-int64(len(c.deferred.releases)))
+	closedByClient := errors.Is(readErr, conn.ErrGoodbye) || conn.IsClosedByPeer(readErr)
 	if !closedByClient || c.CloseReason() != nil || c.deferred.isProxied {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, deferredCloseTimeout)
 	defer cancel()
 	// The client's own releases go first, because they would lose their results otherwise.
-	for pause := time.Millisecond; c.inFlight.Load() > 0; pause = min(2*pause, noLeaderRetryAfter) {
+	for pause := time.Millisecond; c.inFlight.Load() > 0; pause = min(2*pause, request.NoLeaderRetryAfter) {
 		if !sleep.For(ctx, pause) {
 			return
 		}
@@ -129,7 +130,7 @@ func (c *client) completeAll(ctx context.Context, requests []wire.Message) bool 
 		code    wire.Code
 	}
 	responses := make(chan response, len(requests))
-	for pause := noLeaderRetryAfter; ; pause = min(2*pause, 8*noLeaderRetryAfter) {
+	for pause := request.NoLeaderRetryAfter; ; pause = min(2*pause, 8*request.NoLeaderRetryAfter) {
 		for _, m := range requests {
 			c.submitDeferred(ctx, m, func(code wire.Code) { responses <- response{m, code} })
 		}
@@ -149,7 +150,7 @@ func (c *client) completeAll(ctx context.Context, requests []wire.Message) bool 
 		if len(failed) == 0 {
 			return true
 		}
-		if c.server.draining.Load() || !sleep.For(ctx, pause) {
+		if c.handler.requests.IsDraining() || !sleep.For(ctx, pause) {
 			return false
 		}
 		requests = failed
@@ -159,14 +160,8 @@ func (c *client) completeAll(ctx context.Context, requests []wire.Message) bool 
 // submitDeferred submits a command like one from the connection, so that quotas, the audit log and
 // metrics cover it. The result goes to done instead of the connection.
 func (c *client) submitDeferred(ctx context.Context, m wire.Message, done func(wire.Code)) {
-	info, cmd := toCommand(m)
-	info.topic = topic{} // a closed connection cannot subscribe
-	info.done = done
-	var ok bool
-	info.audit, ok = c.authorize(ctx, m, &info)
-	if !ok {
-		done(wire.Forbidden)
-		return
-	}
-	c.handleCommand(ctx, m.Type(), info, cmd)
+	info, cmd := request.ToCommand(m)
+	info.Topic = request.Topic{} // a closed connection cannot subscribe
+	info.Done = done
+	c.handleCommand(ctx, m, info, cmd)
 }

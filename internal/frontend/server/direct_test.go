@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -37,7 +38,7 @@ func TestAuditRunsOnWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var records atomic.Int32
 		cluster := newTestCluster(t, 1, func(o *server.Options) {
-			o.Events.Audit = func(server.AuditRecord) { records.Add(1) }
+			o.Events.Audit = func(request.AuditRecord) { records.Add(1) }
 		})
 		c := cluster.connect(0)
 		ref := c.openSession(1)

@@ -3,11 +3,16 @@ package server
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/frontend/server/link"
+	"github.com/lockd/lockd/internal/frontend/server/local"
+	"github.com/lockd/lockd/internal/frontend/server/overload"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/raft"
@@ -25,9 +30,21 @@ const (
 	maxResponseDelay = time.Second
 )
 
-// monitorDisks reports disk stalls to the log and to waiting clients, and round trips to the meter,
-// until ctx is done. It pauses while the node is idle.
-func (s *Server) monitorDisks(ctx context.Context) {
+// diskMonitor detects stalled disks, and notifies the clients that they affect.
+type diskMonitor struct {
+	node       *local.Node
+	replica    *local.Replica
+	requests   *request.Tracker
+	meter      *overload.Meter
+	keepAlives *link.Batcher
+	peers      *link.Peers
+	clients    *clientSet
+	logger     *slog.Logger
+}
+
+// run reports disk stalls to the log and to waiting clients, and round trips to the meter, until
+// ctx is done. It pauses while the node is idle.
+func (d *diskMonitor) run(ctx context.Context) {
 	var logged []diskStall
 	var activeAt time.Time
 	for ctx.Err() == nil {
@@ -35,35 +52,37 @@ func (s *Server) monitorDisks(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-s.activity:
+			case <-d.requests.Activity():
 				activeAt = time.Now()
 			}
 		}
 		sleep.For(ctx, diskCheckInterval)
-		if status, _, err := s.opts.Raft.Status(ctx); err == nil { // otherwise the node is stopping
+		if status, _, err := d.replica.Raft.Status(ctx); err == nil { // otherwise the node is stopping
 			for _, p := range status.Peers {
-				s.load.ReportRoundTrip(uint64(p.ID.Node), p.RoundTrip)
+				d.meter.ReportRoundTrip(uint64(p.ID.Node), p.RoundTrip)
 			}
-			stalls := s.findStalls(&status)
-			s.handleStalls(&status, stalls)
-			logged = s.logStalls(logged, stalls)
+			stalls := d.findStalls(&status)
+			d.handleStalls(&status, stalls)
+			logged = d.logStalls(logged, stalls)
 		}
-		if s.inFlight.Load() > 0 || s.keepAlives.responseDelay() > 0 {
+		if !d.requests.IsIdle() || d.keepAlives.ResponseDelay() > 0 {
 			activeAt = time.Now()
 		}
 	}
 }
 
 // handleStalls notifies or disconnects the clients that the stalls affect.
-func (s *Server) handleStalls(status *raft.Status, stalls []diskStall) {
+func (d *diskMonitor) handleStalls(status *raft.Status, stalls []diskStall) {
 	isFollower := status.Role != raft.Leader && !status.Leader.IsZero()
 	switch {
 	case len(stalls) == 0:
-	case isFollower && s.keepAlives.responseDelay() >= maxResponseDelay:
-		s.disconnectSessions(describeStalls(stalls))
+	case isFollower && d.keepAlives.ResponseDelay() >= maxResponseDelay:
+		d.disconnectSessions(describeStalls(stalls))
 	case isFollower:
-	case status.Role != raft.Leader || !hasWorkingQuorum(status) || s.opts.State.IsCongested():
-		s.announceStall(&wire.DiskStalled{Text: describeStalls(stalls)})
+	case status.Role != raft.Leader || !hasWorkingQuorum(status) || d.replica.IsCongested():
+		m := &wire.DiskStalled{Text: describeStalls(stalls)}
+		d.clients.notifyDiskStall(m)
+		d.peers.AnnounceStall(m)
 	}
 }
 
@@ -75,32 +94,23 @@ type diskStall struct {
 }
 
 // findStalls returns the stalled disks. A leader checks all members, and a follower only itself.
-func (s *Server) findStalls(status *raft.Status) (stalls []diskStall) {
-	if status.DiskStall > 0 || s.opts.State.IsCongested() {
-		stalls = append(stalls, diskStall{s.nodeName(status.ID), status.DiskStall, time.Now()})
+func (d *diskMonitor) findStalls(status *raft.Status) (stalls []diskStall) {
+	if status.DiskStall > 0 || d.replica.IsCongested() {
+		stalls = append(stalls, diskStall{d.node.NameOf(status.ID), status.DiskStall, time.Now()})
 	}
 	for _, p := range status.Peers {
 		if p.DiskStall > 0 && p.ID != status.ID {
-			stalls = append(stalls, diskStall{s.nodeName(p.ID), p.DiskStall, time.Now()})
+			stalls = append(stalls, diskStall{d.node.NameOf(p.ID), p.DiskStall, time.Now()})
 		}
 	}
 	return stalls
-}
-
-func (s *Server) nodeName(id raft.PeerID) string {
-	for _, n := range s.opts.nodes() {
-		if n.ID == uint64(id.Node) && n.Name != "" {
-			return n.Name
-		}
-	}
-	return id.String()
 }
 
 // hasWorkingQuorum reports whether the reachable voters without a disk stall can commit entries.
 func hasWorkingQuorum(leader *raft.Status) bool {
 	return leader.Config.HasQuorum(func(id raft.PeerID) bool {
 		return slices.ContainsFunc(leader.Peers, func(p raft.PeerStatus) bool {
-			return p.ID == id && p.DiskStall == 0 && (id == leader.ID || leader.Now-p.Heard < noQuorumTimeout)
+			return p.ID == id && p.DiskStall == 0 && (id == leader.ID || leader.Now-p.Heard < link.NoQuorumTimeout)
 		})
 	})
 }
@@ -120,49 +130,30 @@ func describeStalls(stalls []diskStall) string {
 	return wire.TruncateText(text)
 }
 
-// announceStall sends m to the clients that wait for a response. The leader also sends it to the
-// other nodes, which pass it on to their clients.
-func (s *Server) announceStall(m *wire.DiskStalled) {
-	s.notifyWaitingClients(m)
-	s.members.mu.Lock()
-	defer s.members.mu.Unlock()
-	for stream := range s.members.links {
-		_ = stream.Send(m, true) // encoding a truncated text cannot fail
-	}
-}
-
-func (s *Server) notifyWaitingClients(m *wire.DiskStalled) {
-	s.eachClient(func(c *client) {
-		if c.inFlight.Load() > 0 {
-			c.sendUrgent(m)
-		}
-	})
-}
-
 // disconnectSessions makes the clients with a session move to another node. A stalled follower
 // receives only a limited amount of log, and cannot confirm keepalives beyond that point.
-func (s *Server) disconnectSessions(cause string) {
-	s.eachClient(func(c *client) {
-		if len(s.subscriptions.sessions(c)) > 0 {
+func (d *diskMonitor) disconnectSessions(cause string) {
+	d.clients.each(func(c *client) {
+		if len(c.events.Sessions()) > 0 {
 			c.Shutdown(conn.NewCloseError(wire.OutOfSync, "node is behind because its disk is stalled: "+cause))
 		}
 	})
 }
 
 // logStalls logs the stalls that have begun or ended, and returns those that have not ended.
-func (s *Server) logStalls(logged, current []diskStall) []diskStall {
+func (d *diskMonitor) logStalls(logged, current []diskStall) []diskStall {
 	for _, stall := range current {
 		if i := slices.IndexFunc(logged, func(old diskStall) bool { return old.node == stall.node }); i >= 0 {
 			logged[i] = stall
 			continue
 		}
-		s.opts.Logger.Warn("disk is stalled or slow", "node", stall.node)
+		d.logger.Warn("disk is stalled or slow", "node", stall.node)
 		logged = append(logged, stall)
 	}
 	return slices.DeleteFunc(logged, func(stall diskStall) bool {
 		hasRecovered := time.Since(stall.seenAt) >= diskRecoveryTime
 		if hasRecovered {
-			s.opts.Logger.Info("disk stall is no longer observed", "node", stall.node)
+			d.logger.Info("disk stall is no longer observed", "node", stall.node)
 		}
 		return hasRecovered
 	})

@@ -10,51 +10,47 @@
 //
 // # Subpackages
 //
+// A [Server] creates its parts, runs them and passes the notifications on. No part points back to
+// it. This package accepts connections (listener.go) and reads the messages of clients (client.go).
+// Each of these packages imports only packages below it:
+//
+//   - reads builds the responses to queries.
+//   - link carries commands, keepalives and reads to the leader, and serves them on the leader.
+//   - subscription sends the events of sessions and leases to their connections.
+//   - command admits, schedules, proposes and completes commands.
+//   - policy applies the access rules and the quotas, and emits audit records.
+//   - local describes this node and its replica of the lock table.
+//   - request describes every request type, and counts the requests in flight.
+//
+// They build on these mechanisms:
+//
 //   - admission limits the number of connections.
 //   - conn reads and writes frames, and bounds the memory of their buffers.
 //   - fairqueue schedules commands fairly among identities and connections.
+//   - lockhistory records and queries the history of locks.
 //   - overload delays acquisitions while the cluster cannot keep up with them.
+//   - page limits the size of a response.
 //   - quota enforces the request rate and the connection limit of each identity.
-//   - watch delivers lock events to watchers.
+//   - watch keeps the recent lock events, and delivers them to watchers.
 //
 // # Request handling
 //
-// The table in requests.go describes every request type.
-//
-//   - A command is proposed directly if this node is the leader. Otherwise it is sent in a Forward
-//     message over the link, the node's single connection to the leader. A command is forwarded at
-//     most once. If the link fails, the outcome is unknown and the client retries. Commands wait
-//     while there is no leader.
-//   - Keepalives are batched and sent to the leader in a Digest message. The leader batches the
-//     keepalives of its own clients too.
+//   - A command passes policy, subscribes the connection to its events, and enters the pipeline of
+//     package command. Package link then proposes or forwards it. The result returns to the
+//     connection in client_commands.go.
+//   - A keepalive subscribes the connection too, and joins a batch in package link.
 //   - A linearizable read obtains a read index, waits until this node has applied it, and then
 //     reads the local state. The pending reads of a connection share one read index. A stale read
-//     uses the local state immediately.
+//     uses the local state immediately. See client_queries.go.
 //
-// # Ordering
-//
-// A connection subscribes to a session's events before its command is submitted, so it receives
-// every event that the command causes. Events are queued in log order as entries are applied, and a
-// keepalive response is queued once its read index is applied. Both use the connection's urgent
-// queue, which is written before the responses to requests.
-//
-// Grants of session holds use the urgent queue too, so that a revocation cannot overtake them. When
-// a connection subscribes to a session, it first receives the session's pending breaks and recent
-// revocations; see revocations.go.
-//
-// Installing a snapshot skips events. The server therefore closes all connections that have
-// subscriptions, and their clients reconnect and retry. Watchers stay connected and receive the
-// current state.
+// Package subscription states the order of events and responses. Installing a snapshot skips
+// events, so the server closes all connections that have subscriptions. Watchers stay connected and
+// receive the current state.
 //
 // # Disk stalls
 //
 // Keepalives need no disk. While commands wait for one, their clients receive DiskStalled events;
 // see disk_stall.go.
-//
-// # Watches
-//
-// Package watch keeps the recent events and delivers them. Watching connections use a separate
-// worker, so they delay neither the application of entries nor other clients.
 //
 // # Limits
 //
@@ -78,9 +74,10 @@
 // goroutines only while it waits for a full socket or a read index. A lightly loaded node bypasses
 // the workers: the goroutine that forwards or completes a command also writes the message.
 // Traced and audited commands still complete on a worker of the leader, to keep the exporter and
-// the audit log out of the Raft loop.
+// the audit log out of the Raft loop. Watching connections use a separate worker, so they delay
+// neither the application of entries nor other clients.
 //
-// The lock order is: Server, subscriptions or watch hub, forwarder, link, stream, workers. The
-// flushMu of keepAliveBatcher is acquired before the mutexes of the components that receive its
-// batches. No mutex is held during I/O or while waiting.
+// The lock order is: listener or client set, subscription hub or watch hub, router, link, stream,
+// workers. Package link has the order of its other mutexes. No mutex is held during I/O or while
+// waiting.
 package server

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
@@ -30,10 +31,10 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		observed := &collector{ids: map[wire.ID]bool{{}: true}, numbers: map[uint64]bool{}}
-		auditRecords := make(chan server.AuditRecord, 1000)
+		auditRecords := make(chan request.AuditRecord, 1000)
 		cluster := newTestCluster(t, 1, func(o *server.Options) {
 			o.Access = func() *access.Rules { return rules }
-			o.Events.Audit = func(a server.AuditRecord) {
+			o.Events.Audit = func(a request.AuditRecord) {
 				select {
 				case auditRecords <- a:
 				default: // later records describe only the intruder's own attempts

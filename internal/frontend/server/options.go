@@ -11,50 +11,16 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/frontend/server/local"
+	"github.com/lockd/lockd/internal/frontend/server/reads"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )
-
-// State is this node's replica of the lock table.
-type State interface {
-	// View calls f with the table. No entry is applied during the call.
-	View(f func(t *locktable.Table))
-	// Wait blocks until the entry is applied and [Server.Applied] has been called for it.
-	Wait(ctx context.Context, index raft.Index) error
-	AppliedIndex() raft.Index
-	// IsCongested reports whether further entries would soon have to wait for the disk.
-	IsCongested() bool
-}
-
-// Raft is the part of the local Raft node that the server uses.
-type Raft interface {
-	Read(ctx context.Context) (raft.Index, error)
-	Status(ctx context.Context) (raft.Status, raft.Index, error)
-}
-
-// LocalLeader performs the leader's tasks while this node is the leader. It may call
-// [Server.DeliverKeepAlives] from any goroutine.
-type LocalLeader interface {
-	Submit(p *leader.Proposal) error
-	KeepAlive(kas []session.KeepAlive)
-	Disconnected(node uint64, refs []session.Ref)
-	// Liveness returns the liveness of each session, or nil if this node is not the leader.
-	Liveness(refs []session.Ref) []session.Liveness
-	LeaderReader
-}
-
-// LeaderReader is the part of a LocalLeader that queries use.
-type LeaderReader interface {
-	// Clock returns the current cluster time. If this node is not the leader, isLeader is false.
-	Clock() (clock time.Duration, isLeader bool)
-	Now() (now leader.Time, isLeader bool)
-	AwaitKey(ctx context.Context, name string) error
-}
 
 // Options configures a [Server].
 type Options struct {
@@ -68,34 +34,22 @@ type Options struct {
 	// Dial connects to the client port of another node, using TLS if it is configured.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
-	// Cluster returns the cluster ID and the incarnation. They are zero until they are known.
-	Cluster func() (cluster, incarnation [16]byte)
-	Self    wire.Node   // this node, as advertised to clients
-	PeerID  raft.PeerID // this node's own Raft ID
-	BootID  uint64      // random ID generated when the node starts
-	Agent   string      // name and version of the binary
-	HTTP    string      // address of the HTTP port; see wire.StatusReply.HTTP
+	// Node identifies this node. Call [Server.Announce] when the result of its Nodes changes.
+	local.Node
+	// Diagnostics completes the responses to Status requests.
+	reads.Diagnostics
 
-	State       State
-	Raft        Raft
-	LocalLeader LocalLeader
+	State       local.State
+	Raft        local.Raft
+	LocalLeader local.Leader
 	// History is the node's durable history. If nil, only recent holds are kept, in memory.
 	History *historystore.Store
 
-	// Nodes returns the client addresses of the cluster's nodes. If nil, only Self is advertised.
-	// Call [Server.Announce] when the list changes.
-	Nodes func() []wire.Node
-	// IncompatibleMembers optionally describes the nodes that prevent a cluster version upgrade,
-	// with the reason for each. It omits unreachable nodes.
-	IncompatibleMembers func() []string
 	// UpgradeError optionally returns the reason, if one is known, why the cluster cannot reach
 	// [locktable.MinVersion].
 	UpgradeError func() error
-	// Budgets optionally returns the usage and the top consumers of each limited resource of the
-	// node. It must not block for more than a second.
-	Budgets func(ctx context.Context) []wire.Budget
 	// CheckGrowth is called with each encoded command that can grow the state, and returns an error
-	// to reject it. If nil, all such commands are accepted.
+	// to reject it, such as a [command.StateFullError]. If nil, all such commands are accepted.
 	CheckGrowth func(command []byte) error
 	// SyncTime returns the time that the disk currently takes for a write. It may be nil.
 	SyncTime func() time.Duration
@@ -116,12 +70,6 @@ type Options struct {
 	Tracer trace.Tracer // nil disables tracing
 	Events Events
 }
-
-// StateFullError is returned by Options.CheckGrowth when the state has reached its memory limit.
-// Its text states the limit and the remedy.
-type StateFullError string
-
-func (e StateFullError) Error() string { return string(e) }
 
 // Limits has the fields of lockd.Limits, which documents them. A zero field selects the default.
 type Limits struct {
@@ -158,38 +106,18 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Timing parameters and limits that are not configurable.
-const (
-	// keepAliveBatchInterval is the maximum time for which keepalives are collected.
-	keepAliveBatchInterval = 100 * time.Millisecond
-	// leaderTimeout is how long a request waits for a leader.
-	leaderTimeout = 2 * time.Second
-	// retryInterval is the time between attempts to pass a command to the leader.
-	retryInterval = 10 * time.Millisecond
-	// progressInterval is the time between progress notifications to watchers.
-	progressInterval = 3 * time.Second
-	// noQuorumTimeout is how long keepalives may be unconfirmed before clients are notified.
-	noQuorumTimeout = time.Second
-	// linkTimeout is the timeout for dialing the leader, and also the timeout for its Welcome.
-	linkTimeout = time.Second
-	// minBackoff is the initial delay before retrying a failed Accept or a failed dial to the
-	// leader. The delay doubles with each failure. For dials, maxLinkBackoff is its upper bound.
-	minBackoff     = 20 * time.Millisecond
-	maxLinkBackoff = 320 * time.Millisecond
-	// linkProbeTimeout is how long a link waits for a response before it sends a probe, and how
-	// long it then waits for the response to the probe.
-	linkProbeTimeout = 500 * time.Millisecond
-	// formerLeaderTimeout is how long to wait for the results of commands that were forwarded to a
-	// former leader. A healthy former leader responds immediately, so a short timeout is enough. A
-	// long timeout would be harmful, because clients cannot retry commands that are stuck on a
-	// stopped or partitioned node until it expires.
-	formerLeaderTimeout = 50 * time.Millisecond
-	// readOnlyIdleTimeout is the idle timeout of read-only connections.
-	readOnlyIdleTimeout = 5 * time.Second
+// stream returns the limits of a client connection.
+func (l Limits) stream() conn.Limits {
+	return conn.Limits{
+		QueueBytes: l.QueueBytes, BodyTimeout: l.BodyTimeout, WriteTimeout: l.WriteTimeout, IdleTimeout: l.IdleTimeout,
+	}
+}
 
-	// maxHandshakes is the maximum number of concurrent TLS handshakes.
-	maxHandshakes = 256
-)
+// link returns the limits of a connection between nodes.
+func (l Limits) link() conn.Limits {
+	l.IdleTimeout, l.QueueBytes = 0, max(l.QueueBytes, 16*wire.MaxFrameSize)
+	return l.stream()
+}
 
 // Events holds optional callbacks for observing a [Server]. They are called concurrently, and must
 // not block.
@@ -202,7 +130,7 @@ type Events struct {
 	// Request is called when a client request completes.
 	Request func(Request)
 	// Audit is called when a client requests a change or is denied access.
-	Audit func(AuditRecord)
+	Audit func(request.AuditRecord)
 	// Malformed is called when the body of a frame does not match its type.
 	Malformed func(wire.Type)
 	// KeepAlives is called with the size of each keepalive batch that is sent to the leader.
@@ -213,6 +141,18 @@ type Events struct {
 	Delayed func(time.Duration)
 	// NoQuorum is called with the time for which keepalives have been unconfirmed.
 	NoQuorum func(time.Duration)
+}
+
+func (e *Events) reportRequest(r Request) {
+	if e.Request != nil {
+		e.Request(r)
+	}
+}
+
+func (e *Events) reportMalformed(t wire.Type) {
+	if e.Malformed != nil {
+		e.Malformed(t)
+	}
 }
 
 // Request describes a completed client request.
@@ -238,12 +178,21 @@ func (o *Options) validate() error {
 	return nil
 }
 
-// nodes returns the node list to advertise, truncated to the limit of the protocol.
-func (o *Options) nodes() []wire.Node {
-	if o.Nodes != nil {
-		if nodes := o.Nodes(); len(nodes) > 0 {
-			return nodes[:min(len(nodes), wire.MaxEntries)]
-		}
+// toWireLimits returns the limits that the server advertises to clients.
+func toWireLimits(l *Limits) wire.Limits {
+	return wire.Limits{
+		Frame:       wire.MaxFrameSize,
+		InFlight:    uint64(l.InFlight),
+		Name:        locktable.MaxNameLen,
+		Names:       locktable.MaxNames,
+		Value:       locktable.MaxValueLen,
+		Metadata:    session.MaxMetadata,
+		Window:      session.MaxWindow,
+		MinTTL:      session.MinTTL,
+		MaxTTL:      session.MaxTTL,
+		MinLeaseTTL: locktable.MinShortLeaseTTL,
+		MaxLeaseTTL: locktable.MaxLeaseTTL,
+		MaxWait:     locktable.MaxWait,
+		MaxDelay:    locktable.MaxLockDelay,
 	}
-	return []wire.Node{o.Self}
 }

@@ -3,69 +3,48 @@ package server
 import (
 	"context"
 	"log/slog"
+	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/admission"
+	"github.com/lockd/lockd/internal/frontend/server/command"
 	"github.com/lockd/lockd/internal/frontend/server/conn"
-	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
+	"github.com/lockd/lockd/internal/frontend/server/link"
+	"github.com/lockd/lockd/internal/frontend/server/local"
 	"github.com/lockd/lockd/internal/frontend/server/lockhistory"
 	"github.com/lockd/lockd/internal/frontend/server/overload"
-	"github.com/lockd/lockd/internal/frontend/server/quota"
+	"github.com/lockd/lockd/internal/frontend/server/policy"
+	"github.com/lockd/lockd/internal/frontend/server/reads"
+	"github.com/lockd/lockd/internal/frontend/server/request"
+	"github.com/lockd/lockd/internal/frontend/server/subscription"
 	"github.com/lockd/lockd/internal/frontend/server/watch"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/session"
 )
 
 // Server serves the client port of a node. The package documentation describes its inputs.
 type Server struct {
-	opts          Options
-	clientLimits  conn.Limits
-	nodeLimits    conn.Limits // for connections between nodes
-	subscriptions *subscriptions
-	blockers      blockers
-	watches       *watch.Hub
-	acquisitions  *overload.Gate[commandKey, *command]
-	load          overload.Meter
-	commands      *fairqueue.Queue[*command]
-	forwarder     forwarder
-	keepAlives    keepAliveBatcher
-	workers       *conn.Workers
-	watchWorkers  *conn.Workers // separate from workers, so that watchers cannot delay other clients
-	freshness     freshness
-	leaderClock   leaderClock
-	admission     *admission.Controller[*conn.Stream]
-	buffers       *conn.Budget
+	replica  *local.Replica
+	requests *request.Tracker
+	meter    *overload.Meter
+	workers  *conn.Workers
+
+	policy        *policy.Policy
+	subscriptions *subscription.Hub
+	router        *link.Router
+	keepAlives    *link.Batcher
+	commands      *command.Pipeline
+	peers         *link.Peers
 	history       *lockhistory.Service
-	quotas        quota.Tracker
-	members       members
-	dialFailures  dialFailures
-
-	wg           sync.WaitGroup // tracks all goroutines that Run starts
-	handshakes   chan struct{}  // semaphore for concurrent TLS handshakes
-	appliedIndex atomic.Uint64  // index of the last entry whose events were published
-	appliedTime  atomic.Int64   // cluster time of the last applied entry
-	pendingBytes atomic.Int64   // total size of the commands in flight
-	inFlight     atomic.Int64   // number of requests in flight
-	version      atomic.Uint64  // applied cluster version
-	draining     atomic.Bool
-	hasClients   atomic.Bool                     // clients is not empty; written with mu held
-	removed      atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
-	inProcess    chan *inProcessConn             // connections from DialInProcess
-	// connClosed signals that a connection has closed. It has capacity 1.
-	connClosed    chan struct{}
-	drainProgress chan struct{} // signals progress to Drain; capacity 1
-	activity      chan struct{} // wakes monitorDisks; capacity 1
-
-	deferredReleases atomic.Int64 // see maxDeferredReleases
-
-	mu      sync.Mutex // guards the fields below
-	streams map[*conn.Stream]struct{}
-	clients map[*client]struct{}
-	leader  raft.PeerID
+	reads         *reads.Service
+	watches       *watchService
+	disks         *diskMonitor
+	clients       *clientSet
+	listener      *listener
 }
 
 // New returns a server. It accepts no connections until [Server.Run] is called, but it already
@@ -78,41 +57,53 @@ func New(opts Options) (*Server, error) {
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
 	}
-	limits := conn.Limits{
-		QueueBytes:   opts.Limits.QueueBytes,
-		BodyTimeout:  opts.Limits.BodyTimeout,
-		WriteTimeout: opts.Limits.WriteTimeout,
-		IdleTimeout:  opts.Limits.IdleTimeout,
-	}
+	node, tracer := &opts.Node, request.NewTracer(opts.Tracer, opts.ID())
 	s := &Server{
-		opts:          opts,
-		clientLimits:  limits,
-		nodeLimits:    limits,
-		subscriptions: newSubscriptions(opts.Limits.Lives), // Lives limits sessions per connection
+		replica:       local.NewReplica(opts.State, opts.Raft, opts.LocalLeader),
+		requests:      request.NewTracker(),
+		meter:         &overload.Meter{SyncTime: opts.SyncTime},
 		workers:       conn.NewWorkers(),
-		watchWorkers:  conn.NewWorkers(),
-		admission:     admission.NewController[*conn.Stream](opts.Limits.Connections),
-		buffers:       conn.NewBudget(opts.Limits.BufferBytes),
-		handshakes:    make(chan struct{}, maxHandshakes),
-		inProcess:     make(chan *inProcessConn),
-		connClosed:    make(chan struct{}, 1),
-		drainProgress: make(chan struct{}, 1),
-		activity:      make(chan struct{}, 1),
-		streams:       make(map[*conn.Stream]struct{}),
-		clients:       make(map[*client]struct{}),
+		subscriptions: subscription.NewHub(opts.State, opts.Limits.Lives, opts.Logger), // Lives counts sessions
 	}
-	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(opts.Limits.QueueBytes, 16*wire.MaxFrameSize)
-	s.watches = watch.NewHub(opts.Limits.Watchers, opts.State.View, s.clock)
-	s.load.SyncTime = opts.SyncTime
-	s.acquisitions = overload.New(s.admitAcquisition)
-	s.commands = fairqueue.New(s.dispatch)
-	s.forwarder.init(s)
-	s.keepAlives.init(s)
-	s.history = lockhistory.New(lockhistory.Options{
-		Node: s.nodeID(), Store: opts.History, State: opts.State, ReadIndex: opts.Raft.Read, Clock: s.clockInView,
+	s.policy = policy.New(policy.Options{
+		Replica: s.replica, Access: opts.Access, CurrentTLS: opts.CurrentTLS, Audit: opts.Events.Audit,
 	})
-	// Set the epoch slightly in the past, because an offset of zero from it means "unknown".
-	s.freshness.epoch = time.Now().Add(-time.Nanosecond)
+	s.clients = &clientSet{opts: &opts, replica: s.replica, meter: s.meter, clients: make(map[*client]struct{})}
+	s.router = link.NewRouter(link.Options{
+		Node: node, Replica: s.replica, Requests: s.requests, Logger: opts.Logger,
+		Dial: opts.Dial, Workers: s.workers, Limits: opts.Limits.link(), SyncTime: opts.SyncTime,
+		OnForward: opts.Events.Forwarded, OnDiskStall: s.clients.notifyDiskStall,
+	})
+	s.keepAlives = link.NewBatcher(s.router, opts.Events.KeepAlives, s.clients.notifyNoQuorum)
+	s.commands = command.NewPipeline(command.Options{
+		Router: s.router, Replica: s.replica, Requests: s.requests, Meter: s.meter, Workers: s.workers, Tracer: tracer,
+		JobPrefixes: opts.JobPrefixes, MaxPendingBytes: opts.Limits.PendingBytes,
+		CheckGrowth: opts.CheckGrowth, Delayed: opts.Events.Delayed,
+	})
+	s.peers = link.NewPeers(s.keepAlives, s.commands, s.meter)
+	s.history = lockhistory.New(lockhistory.Options{
+		Node: node.ID(), Store: opts.History, State: opts.State, ReadIndex: opts.Raft.Read,
+		Clock: s.replica.ClockInView,
+	})
+	s.reads = reads.New(reads.Options{
+		Node: node, Replica: s.replica, Router: s.router, Policy: s.policy, History: s.history,
+		Diagnostics: opts.Diagnostics, JobPrefixes: opts.JobPrefixes,
+	})
+	s.watches = &watchService{
+		hub:     watch.NewHub(opts.Limits.Watchers, opts.State.View, s.replica.Clock),
+		workers: conn.NewWorkers(), replica: s.replica,
+	}
+	s.disks = &diskMonitor{
+		node: node, replica: s.replica, requests: s.requests, meter: s.meter, logger: opts.Logger,
+		keepAlives: s.keepAlives, peers: s.peers, clients: s.clients,
+	}
+	s.listener = newListener(&opts, s.workers, s.peers, &clientHandler{
+		opts: &opts, replica: s.replica, requests: s.requests, tracer: tracer, clients: s.clients,
+		admission: admission.NewController[*conn.Stream](opts.Limits.Connections),
+		buffers:   conn.NewBudget(opts.Limits.BufferBytes),
+		policy:    s.policy, subscriptions: s.subscriptions, keepAlives: s.keepAlives, commands: s.commands,
+		reads: s.reads, watches: s.watches,
+	})
 	return s, nil
 }
 
@@ -121,124 +112,54 @@ func New(opts Options) (*Server, error) {
 // only once.
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	s.appliedIndex.Store(max(s.appliedIndex.Load(), uint64(s.opts.State.AppliedIndex())))
-	s.loadState()
-	s.watches.SkipTo(s.appliedIndex.Load())
-	s.wg.Go(func() { s.forwarder.run(ctx) })
-	s.wg.Go(func() { s.keepAlives.run(ctx) })
-	s.wg.Go(func() { s.monitorDisks(ctx) })
-	s.wg.Go(func() { s.buffers.Run(ctx) })
-	s.wg.Go(func() { s.watches.Run(ctx) })
-	s.wg.Go(func() { s.watchWorkers.Run(ctx) })
-	s.wg.Go(func() { s.sendWatchProgress(ctx) })
-	s.wg.Go(func() { s.acceptInProcess(ctx) })
-	s.wg.Go(func() { s.history.Run(ctx) })
+	s.replica.SetPublished(max(s.replica.Published(), uint64(s.replica.AppliedIndex())))
+	s.replica.View(s.replica.NoteTable)
+	s.watches.hub.SkipTo(s.replica.Published())
+	var wg sync.WaitGroup
+	wg.Go(func() { s.router.Run(ctx, s.keepAlives) })
+	wg.Go(func() { s.keepAlives.Run(ctx) })
+	wg.Go(func() { s.disks.run(ctx) })
+	wg.Go(func() { s.listener.buffers.Run(ctx) })
+	wg.Go(func() { s.watches.run(ctx) })
+	wg.Go(func() { s.listener.acceptInProcess(ctx) })
+	wg.Go(func() { s.history.Run(ctx) })
 	for range conn.WorkerCount() {
-		s.wg.Go(func() { s.workers.Run(ctx) })
+		wg.Go(func() { s.workers.Run(ctx) })
 	}
-	stopCloseOnCancel := context.AfterFunc(ctx, func() { _ = s.opts.Listener.Close() })
-	err := s.accept(ctx)
-	stopCloseOnCancel()
-	_ = s.opts.Listener.Close() // may already be closed
+	err := s.listener.accept(ctx)
 	cancel()
-	s.closeStreams()
+	s.listener.closeStreams()
 	s.commands.Stop()
 	s.workers.Stop()
-	s.watchWorkers.Stop()
-	s.wg.Wait()
-	s.keepAlives.stop()
+	s.watches.workers.Stop()
+	wg.Wait()
+	s.listener.wait()
+	s.reads.Wait()
+	s.keepAlives.Stop()
 	return err
-}
-
-// HasClients reports whether any client is connected. It acquires no mutex.
-func (s *Server) HasClients() bool { return s.hasClients.Load() }
-
-// HasSubscribers reports whether any client receives the events of a session, a lease or a watch.
-// It acquires no mutex.
-func (s *Server) HasSubscribers() bool { return s.subscriptions.inUse.Load() || s.watches.Len() > 0 }
-
-// nodeID returns the ID of this node.
-func (s *Server) nodeID() uint64 { return uint64(s.opts.PeerID.Node) }
-
-// closeStreams closes every connection.
-func (s *Server) closeStreams() {
-	s.draining.Store(true)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for stream := range s.streams {
-		stream.Close()
-		// Close has no effect on a stream that has already written its Goodbye.
-		_ = conn.Unwrap(stream.NetConn()).Close()
-	}
 }
 
 // Drain shuts the server down gracefully. It rejects new connections and requests, waits for the
 // requests in flight, and then sends a Goodbye on every connection. It returns nil once all
 // connections are closed, or the cause of ctx if that is done first. Run continues until its own
 // context is done.
-func (s *Server) Drain(ctx context.Context) error {
-	s.draining.Store(true)
-	_ = s.opts.Listener.Close() // accept now blocks until its context is done
-	err := s.waitUntil(ctx, func() bool { return s.inFlight.Load() == 0 })
-	s.mu.Lock()
-	for stream := range s.streams {
-		stream.Shutdown(conn.NewCloseError(wire.ShuttingDown, "the node is shutting down"))
-	}
-	s.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	return s.waitUntil(ctx, func() bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return len(s.streams) == 0
-	})
-}
-
-func (s *Server) waitUntil(ctx context.Context, done func() bool) error {
-	for !done() {
-		select {
-		case <-s.drainProgress:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
-}
-
-// notifyDrain makes Drain check its condition again.
-func (s *Server) notifyDrain() {
-	if s.draining.Load() {
-		signal(s.drainProgress)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // a signal is already pending
-	}
-}
+func (s *Server) Drain(ctx context.Context) error { return s.listener.drain(ctx) }
 
 // Applied publishes the effects and events of a log entry to subscribers and watchers. It must be
 // called for every entry, in log order. It does not block.
 func (s *Server) Applied(a replica.Applied) {
-	s.blockers.record(a)
-	if len(a.Effects) > 0 {
-		s.subscriptions.publish(a, &s.blockers)
-	}
-	s.blockers.forget(a)
-	s.noteTable(a.Table)
+	s.subscriptions.Publish(a)
+	s.replica.NoteTable(a.Table)
 	if a.Account != "" {
-		s.quotas.RecordApplied(a.Account)
+		s.policy.RecordApplied(a.Account)
 	}
 	if a.AcquiresOrReleases {
-		s.load.RecordApplied()
+		s.meter.RecordApplied()
 	}
 	s.history.Record(a)
-	s.watches.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
-	s.appliedIndex.Store(uint64(a.Index))
-	signal(s.activity)
+	s.watches.hub.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
+	s.replica.SetPublished(uint64(a.Index))
+	s.requests.NoteActivity()
 }
 
 // SnapshotInstalled notifies the server that a snapshot has replaced the state. The events of the
@@ -246,33 +167,21 @@ func (s *Server) Applied(a replica.Applied) {
 // with a session or a lease are disconnected; they reconnect and retry their pending requests. That
 // is simpler than deriving the missed events by comparing the old and new states.
 func (s *Server) SnapshotInstalled() {
-	s.eachClient(func(c *client) {
-		if s.subscriptions.hasTopics(c) {
+	s.clients.each(func(c *client) {
+		if c.events.HasTopics() {
 			c.Shutdown(conn.NewCloseError(wire.OutOfSync,
 				"node installed a snapshot and may have missed events of the session"))
 		}
 	})
-	s.loadState()
+	s.replica.View(s.replica.NoteTable)
 	// State.AppliedIndex advances only after this method returns, so read the index from the lock
 	// table.
 	var index uint64
-	s.opts.State.View(func(t *locktable.Table) { index, _ = t.Index() })
+	s.replica.View(func(t *locktable.Table) { index, _ = t.Index() })
 	s.history.Reset()
-	s.blockers = blockers{}
-	s.watches.Reset(index)
-	s.appliedIndex.Store(index)
-}
-
-// loadState reads the cluster version and the cluster time from the state. The version never
-// decreases.
-func (s *Server) loadState() {
-	s.opts.State.View(s.noteTable)
-}
-
-// noteTable copies the values that requests need without locking the table.
-func (s *Server) noteTable(t *locktable.Table) {
-	s.version.Store(max(s.version.Load(), t.Version()))
-	s.appliedTime.Store(int64(t.Clock()))
+	s.subscriptions.Reset()
+	s.watches.hub.Reset(index)
+	s.replica.SetPublished(index)
 }
 
 // SetSoftState notifies the server of the current Raft role and leader. It must not be called
@@ -280,19 +189,10 @@ func (s *Server) noteTable(t *locktable.Table) {
 func (s *Server) SetSoftState(state raft.SoftState) {
 	leader := state.Leader
 	if state.Role == raft.Leader {
-		leader = s.opts.PeerID
+		leader = s.clients.opts.PeerID
 	}
-	s.mu.Lock()
-	changed := s.leader != leader
-	s.leader = leader
-	s.mu.Unlock()
-	if changed && !leader.IsZero() {
-		s.leaderClock.reset()
-	}
-	if changed {
-		s.dialFailures.reset(leader)
-	}
-	s.forwarder.setLeader(leader)
+	changed := s.clients.setLeader(leader)
+	s.router.SetLeader(leader)
 	s.history.SetSoftState(state)
 	if changed {
 		s.Announce()
@@ -300,62 +200,41 @@ func (s *Server) SetSoftState(state raft.SoftState) {
 }
 
 // Announce sends the current leader and node list to all clients.
-func (s *Server) Announce() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	list := s.nodeListLocked()
-	s.load.SetNodes(len(list.Nodes))
-	frame, err := wire.Append(nil, list)
-	if err != nil {
-		s.opts.Logger.Error("failed to encode node list", "error", err)
-		return
-	}
-	for c := range s.clients {
-		c.SendFrames(frame, true)
+func (s *Server) Announce() { s.clients.announce() }
+
+// DeliverKeepAlives accepts the keepalive responses of the local leader, from any goroutine.
+func (s *Server) DeliverKeepAlives(clock time.Duration, responses []session.Response) {
+	s.keepAlives.Deliver(clock, responses)
+}
+
+// SetMembers sets the Raft configuration. Only its members may forward commands and keepalives.
+func (s *Server) SetMembers(c raft.Config) { s.peers.SetMembers(c) }
+
+// SetRemoved notifies the server that this node is no longer a member, so that its state is stale.
+// The server disconnects all clients with the given reason, which makes them try another node. From
+// then on it handles only Status requests, which admin commands need to find the node. Calling
+// SetRemoved with nil resumes normal service.
+func (s *Server) SetRemoved(reason error) { s.clients.setRemoved(reason) }
+
+// AccessChanged must be called when Options.Access starts to return new rules. The rules apply to
+// all later requests, including those on open connections.
+func (s *Server) AccessChanged() {
+	for _, c := range s.clients.list() {
+		c.recheckAccess()
 	}
 }
 
-func (s *Server) eachClient(f func(*client)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.clients {
-		f(c)
-	}
-}
-
-// clock returns the current cluster time on the leader, and the last applied cluster time on other
-// nodes.
-func (s *Server) clock() time.Duration {
-	if clock, isLeader := s.opts.LocalLeader.Clock(); isLeader {
-		return clock
-	}
-	return s.appliedClock()
-}
-
-// appliedClock returns the cluster time of the last applied entry.
-func (s *Server) appliedClock() time.Duration { return time.Duration(s.appliedTime.Load()) }
-
-// clockInView is like clock, for callers that are already within State.View.
-func (s *Server) clockInView(t *locktable.Table) time.Duration {
-	if clock, isLeader := s.opts.LocalLeader.Clock(); isLeader {
-		return clock
-	}
-	return t.Clock()
-}
-
-// reportConnections reports the number of connections. It holds mu during the callback, so that the
-// reports arrive in order.
-func (s *Server) reportConnections() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.opts.Events.Connections != nil {
-		nodes := s.admission.NodeConnections()
-		s.opts.Events.Connections(len(s.streams)-nodes, nodes)
-	}
-}
-
-func (s *Server) reportGoodbye(code wire.Code) {
-	if s.opts.Events.Goodbye != nil {
-		s.opts.Events.Goodbye(code)
+// DialInProcess connects to the server without using the network or TLS. It acts on behalf of a
+// client of another port, which has the given address and verified certificate names. It blocks
+// until the server accepts the connection or ctx is done.
+func (s *Server) DialInProcess(ctx context.Context, remoteAddr net.Addr, certNames []string) (net.Conn, error) {
+	clientSide, serverSide := net.Pipe()
+	select {
+	case s.listener.inProcess <- &inProcessConn{serverSide, remoteAddr, certNames}:
+		return clientSide, nil
+	case <-ctx.Done():
+		_ = clientSide.Close()
+		_ = serverSide.Close()
+		return nil, context.Cause(ctx)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -135,9 +136,9 @@ func TestTraceIsPropagatedWithoutTracer(t *testing.T) {
 // TestRequestsHaveMethodNames checks that every request type has a name for spans and metrics.
 func TestRequestsHaveMethodNames(t *testing.T) {
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
-		if defined := !strings.HasPrefix(kind.String(), "type 0x"); defined != (server.MethodName(kind) != "") {
+		if defined := !strings.HasPrefix(kind.String(), "type 0x"); defined != (request.MethodName(kind) != "") {
 			t.Errorf("MethodName(%s) = %q, want a name if and only if the request type is defined",
-				kind, server.MethodName(kind))
+				kind, request.MethodName(kind))
 		}
 	}
 }

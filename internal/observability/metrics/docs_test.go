@@ -21,6 +21,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/policy"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -86,7 +87,7 @@ func recordAllWithJobs(t *testing.T, m *Metrics, jobs []wire.Job) {
 
 		History:    history,
 		Budgets:    func(observe func(string, uint64, uint64)) { observe("state", 0, 0) },
-		Identities: func() []server.IdentityUsage { return []server.IdentityUsage{{Limit: access.Quota{Holds: 1}}} },
+		Identities: func() []policy.IdentityUsage { return []policy.IdentityUsage{{Limit: access.Quota{Holds: 1}}} },
 	})
 	if err != nil {
 		t.Fatal(err)

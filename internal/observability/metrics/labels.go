@@ -7,7 +7,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -41,10 +41,10 @@ type callLabels struct {
 
 // option follows the OpenTelemetry RPC conventions, which set error.type only on failures.
 func (l callLabels) option() metric.MeasurementOption {
-	status := server.StatusName(l.code)
+	status := request.StatusName(l.code)
 	attributes := []attribute.KeyValue{
 		attribute.String("rpc.system.name", "lockd"),
-		attribute.String("rpc.method", cmp.Or(server.MethodName(l.kind), "_OTHER")),
+		attribute.String("rpc.method", cmp.Or(request.MethodName(l.kind), "_OTHER")),
 		attribute.String("rpc.response.status_code", status),
 	}
 	if l.code.IsFailure() {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/policy"
+	"github.com/lockd/lockd/internal/frontend/server/request"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -162,7 +164,7 @@ func TestRequestMetrics(t *testing.T) {
 	m, scrape := newTestMetrics(t)
 	e := m.ServerEvents()
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
-		if server.MethodName(kind) == "" {
+		if request.MethodName(kind) == "" {
 			continue
 		}
 		e.Request(server.Request{Type: kind, Code: wire.OK, Duration: time.Millisecond})
@@ -276,8 +278,8 @@ func TestStateGauges(t *testing.T) {
 
 		Relays:  func() (uint64, uint64) { return 7, 1 },
 		Budgets: func(observe func(string, uint64, uint64)) { observe("state", 3, 4) },
-		Identities: func() []server.IdentityUsage {
-			return []server.IdentityUsage{
+		Identities: func() []policy.IdentityUsage {
+			return []policy.IdentityUsage{
 				{Name: "billing", Used: access.Quota{Holds: 5}, Limit: access.Quota{Holds: 9}},
 			}
 		},

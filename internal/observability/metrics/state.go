@@ -9,7 +9,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/policy"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/historystore"
@@ -49,7 +49,7 @@ type Sources struct {
 
 	Budgets func(observe func(name string, used, limit uint64))
 	// Identities returns the usage and quotas of the identities in the access rules.
-	Identities func() []server.IdentityUsage
+	Identities func() []policy.IdentityUsage
 }
 
 // gauges holds the observable instruments that report a node's state.
@@ -227,7 +227,7 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 	}
 }
 
-func (g *gauges) observeIdentities(observer metric.Observer, identities []server.IdentityUsage) {
+func (g *gauges) observeIdentities(observer metric.Observer, identities []policy.IdentityUsage) {
 	for _, i := range identities {
 		for _, q := range []struct {
 			attrs       string

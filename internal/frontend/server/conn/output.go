@@ -58,8 +58,8 @@ func (o *output) queue(urgent bool) *[]byte {
 	return q
 }
 
-// takeBatch removes and returns all urgent frames, followed by about maxBulkBytes of bulk
-// frames. It avoids copying if the batch is exactly one of the queues.
+// takeBatch removes and returns all urgent frames, followed by about maxBulkBytes of bulk frames.
+// It avoids copying if the batch is exactly one of the queues.
 func (o *output) takeBatch() []byte {
 	n := framePrefixLen(o.bulk, maxBulkBytes)
 	switch {

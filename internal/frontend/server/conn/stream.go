@@ -30,6 +30,9 @@ const (
 // ErrClosing is returned by reads from a stream that is shutting down or closed.
 var ErrClosing = errors.New("connection is closing")
 
+// ErrGoodbye is the reason for the end of a connection whose peer has sent a Goodbye.
+var ErrGoodbye = errors.New("server: peer sent Goodbye")
+
 // IsClosedByPeer reports whether an error of a read or write means that the other side has closed
 // or reset the connection.
 func IsClosedByPeer(err error) bool {
