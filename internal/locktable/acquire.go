@@ -99,7 +99,7 @@ func (t *Table) waiterStatus(w *waiter) Reply {
 // saveReply stores the reply to an executed request in the session's request window, and returns
 // it.
 func (t *Table) saveReply(c *clientSession, seq uint64, r Reply) Reply {
-	r.Index = t.index
+	r.Index = t.entry.index
 	c.StoreResult(seq, encodeResult(&r, t.fingerprint))
 	t.addDirtyBytes(session.MaxResult + 4)
 	t.touch(&c.Held)
@@ -147,8 +147,8 @@ func (t *Table) acquire(a *Acquire) Reply {
 		if reply, done := t.checkCanQueue(c, a, claim); done {
 			return t.saveReply(c, a.Seq, reply)
 		}
-		t.cycle = t.findCycle(c, a)
-		if t.cycle != nil {
+		t.out.cycle = t.findCycle(c, a)
+		if t.out.cycle != nil {
 			return t.saveReply(c, a.Seq, Reply{Code: Deadlock})
 		}
 	}
@@ -161,7 +161,7 @@ func (t *Table) acquire(a *Acquire) Reply {
 	x := newHoldExtra(t.requestedLocks, a.Delay, a.LeaseID, paddedTTL(a.LeaseTTL), slices.Clone(a.Value),
 		slices.Clone(a.Metadata), newHoldDetails(a.Count, t.ownLimit(a), a.Parent, claim))
 	x = t.withMinHold(x, c, a.MinHold, o.RetryFailed)
-	t.recordWaitTime(t.requestedLocks[0].name, 0, Granted)
+	t.out.recordWaitTime(t.requestedLocks[0].name, 0, Granted)
 	reply = t.grant(c, a.Owner, a.Mode, t.requestedLocks, x)
 	if o.NotStarted {
 		t.endUnstarted(t.requestedLocks[0].holder(reply.Token), o)
@@ -192,7 +192,7 @@ func (t *Table) withSlot(r Reply, name string) Reply {
 // findLocks cleans up the named locks and stores them in t.requestedLocks. The element for a lock
 // that does not exist is nil.
 func (t *Table) findLocks(names []string) {
-	if t.hasObsolete() || t.deferredLocks.len() > 0 {
+	if t.hasObsolete() || t.scans.deferred.len() > 0 {
 		for _, name := range names {
 			if l := t.locks[name]; l != nil {
 				t.cleanUp(l)
@@ -313,7 +313,7 @@ func (t *Table) checkCanQueue(c *clientSession, a *Acquire, claim *claim) (Reply
 // be granted immediately.
 func (t *Table) admitsAll(a *Acquire) bool {
 	for _, l := range t.requestedLocks {
-		if l != nil && !t.admits(l, a, makePosition(a.Priority, t.index)) {
+		if l != nil && !t.admits(l, a, makePosition(a.Priority, t.entry.index)) {
 			return false
 		}
 	}

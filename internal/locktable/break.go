@@ -213,9 +213,9 @@ func (t *Table) breakHold(cmd *Break) Reply {
 	t.touch(h)
 	t.addDirtyBytes(len(mark.By) + len(mark.Reason) + len(mark.Account))
 	for l := range h.locks {
-		t.addEffect(Effect{Kind: Breaking, Session: h.sessionRef(), Name: l.name, Token: h.token})
+		t.out.addEffect(Effect{Kind: Breaking, Session: h.sessionRef(), Name: l.name, Token: h.token})
 	}
-	t.emitHoldEvent(BreakStarted, h, NotEnded, t.now, nil)
+	t.out.emitHoldEvent(BreakStarted, h, NotEnded, t.now, nil)
 	return Reply{Code: OK, Token: cmd.Token}
 }
 
@@ -255,16 +255,14 @@ func (t *Table) finishBreak(cmd *EndBroken) Reply {
 // endBroken ends a broken hold that its holder has not released.
 func (t *Table) endBroken(h *hold, mark *BreakMark) {
 	if h.session != nil {
-		t.notifyRevoked(h, Broken)
+		t.out.notifyRevoked(h, Broken)
 		t.recordRevocation(h, mark)
 	}
-	first := len(t.events)
+	first := len(t.out.events)
 	t.endHold(h, Broken, t.clock)
 	// An immediate break adds its mark only to the events. Storing it in the hold would change the
 	// cost of the entry, which must be the same in older builds.
-	for i := first; i < len(t.events); i++ {
-		t.events[i].Broken = mark
-	}
+	t.out.setBroken(first, mark)
 	t.processFreed()
 }
 

@@ -170,8 +170,8 @@ func (t *Table) Full() bool {
 func (t *Table) Cut() Changes {
 	records := t.changes.cut()
 	return Changes{
-		Index:   t.index,
-		Term:    t.term,
+		Index:   t.entry.index,
+		Term:    t.entry.term,
 		Meta:    t.appendMeta(nil),
 		Records: records,
 		Hash:    t.hash(),
@@ -198,8 +198,7 @@ func (t *Table) touch(r row) {
 	size, memory := r.size()
 	t.setMemory(r, memory)
 	t.changes.touch(r, size)
-	t.cost.Records++
-	t.cost.Bytes += size
+	t.budget.chargeRecord(size)
 }
 
 // addDirtyBytes accounts for the growth of a record that may already be dirty, so that Full does
@@ -229,7 +228,8 @@ func appendKey64(b []byte, kind byte, v uint64) []byte {
 // checkpoint.
 func (t *Table) All() Changes {
 	t.changes.updateHash()
-	all := Changes{Index: t.index, Term: t.term, Meta: t.appendMeta(nil), Hash: t.hash(), Count: t.changes.count}
+	all := Changes{Index: t.entry.index, Term: t.entry.term, Meta: t.appendMeta(nil)}
+	all.Hash, all.Count = t.hash(), t.changes.count
 	add := func(r row) { all.Records = append(all.Records, newRecord(t.changes.encode(r))) }
 	for c := range t.sessions.All() {
 		add(&c.Held)

@@ -25,7 +25,7 @@ func (t *Table) hasObsoleteRecordsV1() bool { return t.skipsObsoleteRecords() &&
 func (t *Table) scanStartV1() position {
 	startPos := maxPosition
 	if t.scansFreedLocksTogether() {
-		for _, l := range t.freedLocks {
+		for _, l := range t.scans.freed {
 			if w := l.expanded.queue.atOrAfter(l.expanded.scanFrom); w != nil && l.expanded.admits(w) {
 				startPos = min(startPos, w.pos)
 			}
@@ -84,7 +84,7 @@ func (t *Table) admitsV1(l *lock, w *waiter, mode Mode) bool {
 	}
 	if l.expanded != nil {
 		t.tallyWaitersV1(&n, &l.expanded.queue, w)
-		t.cost.Steps += n.waiters
+		t.budget.chargeSteps(n.waiters)
 	}
 	return n.admits(l, mode, demand{slots: 1}) && (!n.hasOrphans || n.waiters <= 0)
 }
@@ -112,7 +112,7 @@ func (t *Table) grantWaitersV1(l *lock) {
 	}
 	q := &l.expanded.queue
 	for w := q.first(); w != nil && !n.hasWriter; w = q.after(w.pos) {
-		t.cost.Steps++
+		t.budget.chargeSteps(1)
 		if !t.isWaiting(w) {
 			continue
 		}
@@ -204,7 +204,7 @@ const maxFreedV1 = 16
 // every lock that the waiter requested. Each of those locks that is now empty changes another
 // record, but only when processFreed removes it.
 func (t *Table) processFreedBatchV1() {
-	if !t.removesEmptyLocksEarly() && len(t.freedLocks) >= maxFreedV1 {
+	if !t.removesEmptyLocksEarly() && len(t.scans.freed) >= maxFreedV1 {
 		t.processFreed()
 	}
 }

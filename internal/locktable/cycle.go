@@ -85,11 +85,11 @@ func (t *Table) findLimitCycle(l *lock) []DeadlockStep {
 
 // spend counts n steps and reports whether the budget allows them.
 func (s *cycleSearch) spend(n int) bool {
-	s.exhausted = s.exhausted || s.t.cost.Steps+n > maxSearchSteps
+	s.exhausted = s.exhausted || s.t.budget.cost.Steps+n > maxSearchSteps
 	if s.exhausted {
 		return false
 	}
-	s.t.cost.Steps += n
+	s.t.budget.chargeSteps(n)
 	return true
 }
 

@@ -23,7 +23,7 @@ type dependentSearch struct {
 func (t *Table) mayDelayRequestedLocks(token uint64) bool {
 	s := dependentSearch{t: t}
 	mayDelay := s.followHold(token)
-	t.cost.Steps += s.steps
+	t.budget.chargeSteps(s.steps)
 	return mayDelay
 }
 

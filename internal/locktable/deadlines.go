@@ -171,7 +171,7 @@ func (t *Table) cleanUp(l *lock) {
 
 func (t *Table) removeObsolete(l *lock) {
 	endIfObsolete := func(h *hold) {
-		t.cost.Steps++
+		t.budget.chargeSteps(1)
 		if d := h.extras().deadline; d != nil && d.at <= t.clock {
 			t.expireHold(h)
 		} else {
@@ -186,7 +186,7 @@ func (t *Table) removeObsolete(l *lock) {
 			endIfObsolete(h)
 		}
 		for w := s.queue.first(); w != nil && t.hasBudget(cleanupBudget); w = s.queue.after(w.pos) {
-			t.cost.Steps++
+			t.budget.chargeSteps(1)
 			if !t.isWaiting(w) {
 				t.dropObsoleteWaiter(w)
 			}

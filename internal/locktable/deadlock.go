@@ -76,7 +76,7 @@ func (t *Table) findCycle(c *clientSession, a *Acquire) []DeadlockStep {
 // t.requestedLocks.
 func (t *Table) overtakes(priority uint8) bool {
 	return priority > 0 && slices.ContainsFunc(t.requestedLocks, func(l *lock) bool {
-		return l != nil && l.expanded != nil && l.expanded.queue.after(makePosition(priority, t.index)) != nil
+		return l != nil && l.expanded != nil && l.expanded.queue.after(makePosition(priority, t.entry.index)) != nil
 	})
 }
 
@@ -91,14 +91,14 @@ func (t *Table) parentUncontended(c *clientSession, parent uint64) bool {
 		return uncontended
 	}
 	uncontended, steps := t.ancestorsUncontended(c, parent, maxParentScan)
-	t.cost.Steps += steps
+	t.budget.chargeSteps(steps)
 	return uncontended
 }
 
 // pendingWaiter returns a waiter for the request and t.requestedLocks, without queuing it.
 func (t *Table) pendingWaiter(c *clientSession, a *Acquire) *waiter {
 	return &waiter{
-		pos: makePosition(a.Priority, t.index), session: c, seq: a.Seq, owner: a.Owner,
+		pos: makePosition(a.Priority, t.entry.index), session: c, seq: a.Seq, owner: a.Owner,
 		locks: t.requestedLocks, mode: a.Mode,
 		count: a.Count, extra: newWaiterExtra(waiterExtra{parent: a.Parent, limit: t.ownLimit(a)}),
 		metadata: a.Metadata,

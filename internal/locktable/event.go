@@ -56,7 +56,7 @@ type Event struct {
 }
 
 // emitHoldEvent emits an event for each lock of a hold.
-func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time.Duration, workEnd *WorkEnd) {
+func (o *entryOutput) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time.Duration, workEnd *WorkEnd) {
 	x := h.extras()
 	e := Event{
 		Kind:     kind,
@@ -78,19 +78,19 @@ func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time
 	}
 	for l := range h.locks {
 		e.Name = l.name
-		t.events = append(t.events, e)
+		o.events = append(o.events, e)
 	}
 }
 
-func (t *Table) emitSlotsEvent(l *lock) {
-	t.events = append(t.events, Event{Kind: SlotsSet, Name: l.name, At: t.now, Mode: Slot, Slots: l.limit})
+func (o *entryOutput) emitSlotsEvent(l *lock, at time.Duration) {
+	o.events = append(o.events, Event{Kind: SlotsSet, Name: l.name, At: at, Mode: Slot, Slots: l.limit})
 }
 
 // emitWaitEvent emits an event for each lock of a waiter.
-func (t *Table) emitWaitEvent(kind EventKind, w *waiter, code Code) {
+func (o *entryOutput) emitWaitEvent(kind EventKind, w *waiter, code Code, at time.Duration) {
 	e := Event{
 		Kind:     kind,
-		At:       t.now,
+		At:       at,
 		Session:  w.session.Ref(),
 		Owner:    w.owner,
 		Mode:     w.mode,
@@ -104,6 +104,20 @@ func (t *Table) emitWaitEvent(kind EventKind, w *waiter, code Code) {
 	}
 	for _, l := range w.locks {
 		e.Name = l.name
-		t.events = append(t.events, e)
+		o.events = append(o.events, e)
+	}
+}
+
+// setWaited sets Event.Waited in the last n events.
+func (o *entryOutput) setWaited(n int, waited time.Duration) {
+	for i := range n {
+		o.events[len(o.events)-1-i].Waited = waited
+	}
+}
+
+// setBroken sets Event.Broken in the events from offset first onward.
+func (o *entryOutput) setBroken(first int, mark *BreakMark) {
+	for i := first; i < len(o.events); i++ {
+		o.events[i].Broken = mark
 	}
 }

@@ -33,7 +33,7 @@ type Explanation struct {
 // It does not modify the table.
 func (t *Table) Explain(a *Acquire) Explanation {
 	l := t.locks[a.Names[0]]
-	pos := makePosition(a.Priority, t.index+1)
+	pos := makePosition(a.Priority, t.entry.index+1)
 	switch {
 	case t.clock < t.embargoEnd:
 		return Explanation{Obstacle: Embargoed, Until: t.embargoEnd}

@@ -184,11 +184,9 @@ func (t *Table) admittedExcept(w *waiter, skipLock *lock) bool {
 func (t *Table) markForScan(l *lock) {
 	s := l.expanded
 	if !l.freed {
-		l.freed = true
-		t.freedLocks = append(t.freedLocks, l)
-		t.unscannedLocks++
+		t.scans.addFreed(l)
 		if s.deferredKey == 0 {
-			s.scanFrom = s.firstBlocked(makePosition(0, t.index))
+			s.scanFrom = s.firstBlocked(makePosition(0, t.entry.index))
 		}
 	}
 	if t.hasObsoleteRecordsV1() {
@@ -196,21 +194,20 @@ func (t *Table) markForScan(l *lock) {
 	}
 }
 
-// processFreed grants the waiters of the locks in t.freedLocks and removes the locks that are
+// processFreed grants the waiters of the locks in t.scans.freed and removes the locks that are
 // empty.
 func (t *Table) processFreed() {
-	if len(t.freedLocks) == 0 {
+	if len(t.scans.freed) == 0 {
 		return
 	}
 	startPos := t.scanStartV1()
-	for i := 0; i < len(t.freedLocks); i++ {
-		l := t.freedLocks[i]
-		t.freedLocks[i], l.freed = nil, false
+	for i := 0; i < len(t.scans.freed); i++ {
+		l := t.scans.takeFreed(i)
 		if l.removed {
 			continue
 		}
-		t.unscannedLocks--
-		t.cost.Steps++
+		t.scans.countScanned()
+		t.budget.chargeSteps(1)
 		if t.hasObsoleteRecordsV1() {
 			t.grantWaitersV1(l)
 		} else {
@@ -220,7 +217,7 @@ func (t *Table) processFreed() {
 			t.removeLock(l, l.expanded.lastEnd)
 		}
 	}
-	t.freedLocks, t.unscannedLocks = t.freedLocks[:0], 0
+	t.scans.clearFreed()
 }
 
 // removeIfEmpty removes each of the given freed locks if it is empty. Cluster version 1 leaves this
@@ -228,7 +225,7 @@ func (t *Table) processFreed() {
 func (t *Table) removeIfEmpty(locks ...*lock) {
 	for _, l := range locks {
 		if t.removesEmptyLocksEarly() && l.isEmpty() {
-			t.unscannedLocks--
+			t.scans.countScanned()
 			t.removeLock(l, l.expanded.lastEnd)
 		}
 	}
@@ -262,7 +259,7 @@ func (t *Table) grantWaiters(l *lock, startPos position) {
 			t.deferGrants(l, w.pos)
 			return
 		}
-		t.cost.Steps += len(w.locks)
+		t.budget.chargeSteps(len(w.locks))
 		if !t.isWaiting(w) || !t.admittedExcept(w, l) || t.holdsBackRun(w) {
 			continue
 		}
@@ -281,16 +278,14 @@ func (t *Table) deferGrants(l *lock, startPos position) {
 		if t.defersWholeQueue() {
 			startPos = 0
 		}
-		s.deferredKey, s.scanFrom = t.nextOrdinal(), startPos
-		t.deferredLocks.push(s.deferredKey, s)
+		t.scans.addDeferred(s, t.entry.nextOrdinal(), startPos)
 		t.touch(s)
 	}
 }
 
 func (t *Table) clearDeferred(l *lock) {
 	if s := l.expanded; s != nil && s.deferredKey != 0 {
-		t.deferredLocks.remove(s.deferredKey)
-		s.deferredKey = 0
+		t.scans.removeDeferred(s)
 		t.touch(s)
 	}
 }

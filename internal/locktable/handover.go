@@ -81,7 +81,7 @@ func (t *Table) nominate(cmd *Nominate) Reply {
 	s := h.mutableDetails()
 	s.successor, s.successorSeq = w.session.Ref().Index, w.seq
 	t.touch(h)
-	t.addEffect(Effect{Kind: Nominated, Session: w.session.Ref(), Seq: w.seq, Name: cmd.Name})
+	t.out.addEffect(Effect{Kind: Nominated, Session: w.session.Ref(), Seq: w.seq, Name: cmd.Name})
 	return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
 }
 
@@ -128,7 +128,7 @@ func (t *Table) reportReady(cmd *Ready) Reply {
 	for _, l := range w.locks {
 		h := l.expanded.holders.first()
 		if h != nil && h.session != nil && h.session.Alive() && t.successorOf(h) == w {
-			t.addEffect(Effect{Kind: SuccessorReady, Session: h.session.Ref(), Name: l.name, Token: h.token})
+			t.out.addEffect(Effect{Kind: SuccessorReady, Session: h.session.Ref(), Name: l.name, Token: h.token})
 			return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
 		}
 	}

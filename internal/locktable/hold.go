@@ -64,7 +64,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	t.holds++
 	h := &hold{
 		token:   t.lastToken,
-		index:   t.index,
+		index:   t.entry.index,
 		session: c,
 		owner:   owner,
 		lock:    locks[0],
@@ -73,7 +73,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 		levels:  1,
 		mode:    mode,
 	}
-	r := Reply{Code: Granted, Index: t.index, Token: h.token}
+	r := Reply{Code: Granted, Index: t.entry.index, Token: h.token}
 	if x != nil && x.ttl > 0 {
 		h.session = nil
 		if c != nil && t.recordsLeaseAcquirer() {
@@ -115,7 +115,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	}
 	r.Floor = t.floorOf(h, locks[0])
 	t.touch(h)
-	t.emitHoldEvent(HoldStarted, h, NotEnded, t.now, nil)
+	t.out.emitHoldEvent(HoldStarted, h, NotEnded, t.now, nil)
 	t.notifyChanged(h)
 	return r
 }
@@ -128,7 +128,7 @@ func (t *Table) lastHoldEnd(s *expandedState) HoldEnd {
 		return last
 	}
 	for h := range s.holders.all {
-		t.cost.Steps++
+		t.budget.chargeSteps(1)
 		if h.session == nil || h.session.Alive() {
 			continue
 		}
@@ -224,10 +224,10 @@ func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workE
 	delayEnd, needsDelay := addSaturating(endTime, x.delay), x.delay > 0 && isAbnormal(reason)
 	reason = h.finalReason(reason)
 	if !inLockDelay {
-		t.emitHoldEvent(HoldEnded, h, reason, endTime, workEnd)
+		t.out.emitHoldEvent(HoldEnded, h, reason, endTime, workEnd)
 	}
 	if h.session == nil && !inLockDelay {
-		t.notifyRevoked(h, reason)
+		t.out.notifyRevoked(h, reason)
 	}
 	if !inLockDelay && needsDelay && t.now < delayEnd {
 		t.startLockDelay(h, reason, delayEnd)
@@ -235,7 +235,7 @@ func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workE
 		t.removeHold(h, end)
 	}
 	if !inLockDelay {
-		t.recordHoldTime(h, endTime, reason)
+		t.out.recordHoldTime(h, endTime, reason)
 		t.notifyChanged(h)
 	}
 }
@@ -312,12 +312,6 @@ func (h *hold) sessionRef() session.Ref {
 		return session.Ref{}
 	}
 	return h.session.Ref()
-}
-
-func (t *Table) notifyRevoked(h *hold, reason EndReason) {
-	for l := range h.locks {
-		t.addEffect(Effect{Kind: Revoked, Session: h.sessionRef(), Name: l.name, Token: h.token, How: reason})
-	}
 }
 
 // setHoldDeadline schedules the end of a hold's lease or lock-delay.

@@ -42,7 +42,7 @@ func (t *Table) updateKeys(cmd *UpdateKeys) Reply {
 
 // changeKeys executes a new request. The session c may be nil if cmd puts no key.
 func (t *Table) changeKeys(c *clientSession, cmd *UpdateKeys, names []string) Reply {
-	if cmd.IsLate(t.term) {
+	if cmd.IsLate(t.entry.term) {
 		return Reply{Code: NotHeld}
 	}
 	t.findLocks(names)
@@ -67,7 +67,7 @@ func (t *Table) changeKeys(c *clientSession, cmd *UpdateKeys, names []string) Re
 			t.endHold(l.holder(u.Token), Released, t.clock)
 		}
 	}
-	t.reservedBytes = 0
+	t.budget.reservedBytes = 0
 	t.processFreed() // last, so that no waiter takes a token between those of two keys
 	return reply
 }
@@ -187,7 +187,7 @@ func (t *Table) putKey(c *clientSession, u *KeyUpdate, cmd *UpdateKeys) {
 		revision.minExpiry = t.keptDeadline(old.extra, u)
 		t.detachLease(old)
 	} else {
-		t.recordWaitTime(l.name, 0, Granted)
+		t.out.recordWaitTime(l.name, 0, Granted)
 	}
 	// The lease ID only marks the hold as a lease for readers. It grants nothing; see findLease.
 	x := &holdExtra{
@@ -228,7 +228,7 @@ func (t *Table) moveKeyDeadline(x *holdExtra, at time.Duration) {
 func (t *Table) renewKey(h *hold, u *KeyUpdate, cmd *UpdateKeys) {
 	x := h.extra
 	if t.renewalSetsKeyRevision() {
-		r := keyRevision{id: t.index, acquiredAt: x.keyRevision().acquiredAt}
+		r := keyRevision{id: t.entry.index, acquiredAt: x.keyRevision().acquiredAt}
 		if cmd.isGuarded() {
 			r.id, r.minExpiry = cmd.Guard.Revision, t.keptDeadline(x, u)
 		}

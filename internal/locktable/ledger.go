@@ -125,7 +125,7 @@ func (t *Table) extendLedger(g *ledger, d time.Duration) {
 	if r := t.runs.byName[g.name]; r.isDeclared() && r.job.schedule != "" {
 		at = 0
 	}
-	g.key = t.nextOrdinal()
+	g.key = t.entry.nextOrdinal()
 	t.setLedgerDeadline(g, at)
 	t.touch(g)
 }

@@ -43,7 +43,7 @@ type loadedWaiter struct {
 // NewLoader returns a Loader for the checkpoint with the given index, term and meta record.
 func NewLoader(index, term uint64, meta []byte) (*Loader, error) {
 	t := NewTable()
-	t.index, t.term = index, term
+	t.entry.advance(index, term)
 	if err := t.readMeta(meta); err != nil {
 		return nil, err
 	}
@@ -588,7 +588,7 @@ func (l *Loader) finish() error {
 		if s.lock.isEmpty() {
 			return fmt.Errorf("%w: lock %q has no holders or waiters", ErrCorrupt, s.lock.name)
 		}
-		t.deferredLocks.push(s.deferredKey, s)
+		t.scans.deferred.push(s.deferredKey, s)
 	}
 	t.runs.buildOrder()
 	sortedTombstones := make([]*tombstone, 0, len(t.tombstones.byName))

@@ -27,7 +27,7 @@ type lock struct {
 	// until the lock has no holders and no waiters.
 	fixedUntilIdle bool
 	removed        bool // the lock was removed from the Table
-	freed          bool // the lock is in Table.freedLocks
+	freed          bool // the lock is in scanQueue.freed
 	paged          bool // the lock is on a page of the catalog
 }
 
@@ -47,12 +47,12 @@ type expandedState struct {
 	newestToken uint64
 	// lastEnd describes how the previous hold ended.
 	lastEnd lastEnd
-	// deferredKey is the lock's key in Table.deferredLocks, or 0 if the lock has no deferred
+	// deferredKey is the lock's key in scanQueue.deferred, or 0 if the lock has no deferred
 	// grants.
 	deferredKey uint64
 	// scanFrom is the queue position at which to start looking for waiters to grant: that of the
 	// first waiter that was blocked before the lock was freed. It is valid while the lock is in
-	// Table.freedLocks or Table.deferredLocks.
+	// scanQueue.freed or scanQueue.deferred.
 	scanFrom position
 	// standbys has the waiters with retryFailed, by entry index. It is nil if there are none.
 	standbys *orderedList[waiter]

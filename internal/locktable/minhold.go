@@ -94,7 +94,7 @@ func (t *Table) retain(h *hold, reason EndReason, endTime time.Duration, workEnd
 // The lease gets a new ID, so that a late renewal or release cannot change it.
 func (t *Table) retainLease(h *hold, until time.Duration, workEnd *WorkEnd) {
 	x := h.extra
-	t.notifyRevoked(h, Released)
+	t.out.notifyRevoked(h, Released)
 	kept := h.details().workEnd // The lease may already be retained.
 	t.clearHolderState(h)
 	d := h.mutableDetails()

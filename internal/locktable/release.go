@@ -10,7 +10,7 @@ import (
 // findLock cleans up the named lock and returns it, or nil if it does not exist.
 func (t *Table) findLock(name string) *lock {
 	l := t.locks[name]
-	if l == nil || (!t.hasObsolete() && t.deferredLocks.len() == 0) {
+	if l == nil || (!t.hasObsolete() && t.scans.deferred.len() == 0) {
 		return l
 	}
 	t.cleanUp(l)
@@ -124,7 +124,7 @@ func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
 		h = h.prev
 	}
 	if t.cancelCountsSteps() {
-		t.cost.Steps += n
+		t.budget.chargeSteps(n)
 	}
 	return h != nil && h.token == token && !containsName(name, h.locks)
 }
@@ -155,7 +155,7 @@ func (t *Table) undoReentry(c *clientSession, cmd *Cancel, token uint64) Reply {
 	if h := t.findSessionHold(c, cmd.Name, token); h != nil {
 		t.releaseLevel(h, Released, nil)
 	}
-	reply := Reply{Code: Cancelled, Index: t.index, Token: token}
+	reply := Reply{Code: Cancelled, Index: t.entry.index, Token: token}
 	c.Replace(cmd.Target, encodeResult(&reply, 0))
 	return reply
 }
@@ -184,7 +184,7 @@ func (t *Table) setHoldValue(h *hold, value []byte) {
 	h.extra.value = slices.Clone(value)
 	t.touch(h)
 	t.addDirtyBytes(len(value))
-	t.emitHoldEvent(ValueSet, h, NotEnded, t.now, nil)
+	t.out.emitHoldEvent(ValueSet, h, NotEnded, t.now, nil)
 	t.notifyChanged(h)
 }
 
@@ -290,11 +290,11 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 // detachLease ends a lease without freeing its locks. The caller must grant them to a new lease.
 func (t *Table) detachLease(h *hold) {
 	t.cancelDeadline(&h.extra.deadline)
-	t.emitHoldEvent(HoldEnded, h, HandedOver, t.clock, nil) // before unindexLease clears the account
+	t.out.emitHoldEvent(HoldEnded, h, HandedOver, t.clock, nil) // before unindexLease clears the account
 	t.recordRun(h, HandedOver, t.clock, nil)
 	t.unindexLease(h)
-	t.notifyRevoked(h, HandedOver)
-	t.recordHoldTime(h, t.clock, HandedOver)
+	t.out.notifyRevoked(h, HandedOver)
+	t.out.recordHoldTime(h, t.clock, HandedOver)
 	h.removed = true
 	t.holds--
 	t.touch(h)

@@ -72,7 +72,7 @@ func (t *Table) recordRevocation(h *hold, mark *BreakMark) {
 		return
 	}
 	r := &revocation{
-		Session: h.session.Ref(), Name: h.lock.name, Token: h.token, Index: t.index, At: t.clock,
+		Session: h.session.Ref(), Name: h.lock.name, Token: h.token, Index: t.entry.index, At: t.clock,
 		By: mark.By, Account: mark.Account, Reason: mark.Reason,
 	}
 	t.addRevocation(h.session, r)
@@ -173,7 +173,7 @@ func (l *Loader) attachRevocations() error {
 		switch {
 		case c == nil:
 			return fmt.Errorf("%w: revocation %d: %w", ErrCorrupt, r.Index, errNoSession)
-		case r.Index <= previousIndex || r.Index > l.table.index:
+		case r.Index <= previousIndex || r.Index > l.table.entry.index:
 			return fmt.Errorf("%w: revocation %d: %w", ErrCorrupt, r.Index, session.ErrRange)
 		}
 		previousIndex, r.Session = r.Index, c.Ref()

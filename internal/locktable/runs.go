@@ -90,7 +90,7 @@ func (t *Table) updateRun(name string, update func(*run)) {
 	if r.isJob != wasJob {
 		t.runs.indexJob(r, r.isJob)
 	}
-	r.key, r.at = t.nextOrdinal(), t.clock
+	r.key, r.at = t.entry.nextOrdinal(), t.clock
 	t.runs.listOf(r).push(r.key, r)
 	t.touch(r)
 }

@@ -13,13 +13,13 @@ func (t *Table) open(cmd *Open) Reply {
 		t.accountByName(cmd.For.Name).Sessions >= int(cmd.For.Sessions) {
 		return Reply{Code: SessionQuota}
 	}
-	c, created := t.sessions.Open(t.index, cmd.ID, cmd.TTL, cmd.Grace, slices.Clone(cmd.Metadata))
+	c, created := t.sessions.Open(t.entry.index, cmd.ID, cmd.TTL, cmd.Grace, slices.Clone(cmd.Metadata))
 	if created {
 		c.Held.session = c
-		t.sessionsByIndex.push(t.index, &c.Held)
+		t.sessionsByIndex.push(t.entry.index, &c.Held)
 		t.assignAccount(c, cmd.For)
 		t.touch(&c.Held)
-		t.addEffect(Effect{Kind: Opened, Session: c.Ref()})
+		t.out.addEffect(Effect{Kind: Opened, Session: c.Ref()})
 	}
 	return Reply{Code: OK, Index: c.Ref().Index}
 }
@@ -69,9 +69,9 @@ func (t *Table) OnlyWaits(ref session.Ref) bool {
 // collectEnded removes their records.
 func (t *Table) endSession(c *clientSession, reason EndReason) {
 	t.subtractSessionUsage(c)
-	t.sessions.End(c, session.End{How: uint8(reason), Index: t.index, Clock: t.clock})
+	t.sessions.End(c, session.End{How: uint8(reason), Index: t.entry.index, Clock: t.clock})
 	t.touch(&c.Held)
-	t.addEffect(Effect{Kind: Ended, Session: c.Ref(), How: reason})
+	t.out.addEffect(Effect{Kind: Ended, Session: c.Ref(), How: reason})
 }
 
 // collectEnded removes the records of ended sessions, as far as the entry's budget allows. It
@@ -145,9 +145,9 @@ func (t *Table) incarnate(cmd *Incarnate) Reply {
 		t.embargoEnd = max(t.embargoEnd, addSaturating(t.clock, embargo))
 	}
 	t.lastToken, t.incarnation = seed, cmd.Incarnation
-	t.incarnationEnd = session.End{How: uint8(Forgotten), Index: t.index, Clock: t.clock}
+	t.incarnationEnd = session.End{How: uint8(Forgotten), Index: t.entry.index, Clock: t.clock}
 	for params := range t.sessions.LiveParams() {
-		t.addEffect(Effect{Kind: Ended, Session: params.Life, How: Forgotten})
+		t.out.addEffect(Effect{Kind: Ended, Session: params.Life, How: Forgotten})
 	}
 	for c := range t.sessions.Live() {
 		t.subtractSessionUsage(c)

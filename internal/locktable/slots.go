@@ -195,8 +195,8 @@ func (t *Table) setSlots(cmd *SetSlots) Reply {
 		l.limit = cmd.Limit
 	}
 	if l.limit < oldLimit || overridesOwnLimits {
-		t.cycle = t.findCycleAfterResize(l)
-		if t.cycle != nil {
+		t.out.cycle = t.findCycleAfterResize(l)
+		if t.out.cycle != nil {
 			l.limit, l.fixed = oldLimit, wasFixed
 			t.processFreed()
 			return Reply{Code: Deadlock}
@@ -209,7 +209,7 @@ func (t *Table) setSlots(cmd *SetSlots) Reply {
 	}
 	l.fixedUntilIdle = !l.fixed
 	t.touch(s)
-	t.emitSlotsEvent(l)
+	t.out.emitSlotsEvent(l, t.now)
 	t.processFreed()
 	return Reply{Code: OK}
 }

@@ -44,7 +44,7 @@ func (t *Table) remainingMinHold(w *waiter) time.Duration {
 func (t *Table) skipStandbys(l *lock) {
 	if s := l.expanded; s != nil && s.standbys != nil {
 		t.markForScan(l)
-		s.skipBefore = t.index
+		s.skipBefore = t.entry.index
 		t.touch(s)
 	}
 }

@@ -23,7 +23,7 @@ func (t *Table) addTombstone(name string, e lastEnd) {
 	if t.tombstones.order.len() >= maxTombstones {
 		t.removeTombstone(t.tombstones.order.first())
 	}
-	ts := &tombstone{name: name, key: t.nextOrdinal(), lastEnd: e}
+	ts := &tombstone{name: name, key: t.entry.nextOrdinal(), lastEnd: e}
 	t.tombstones.byName[name] = ts
 	t.tombstones.order.push(ts.key, ts)
 	t.touch(ts)

@@ -107,7 +107,7 @@ type View struct {
 }
 
 // Index returns the index and the term of the last applied entry.
-func (t *Table) Index() (index, term uint64) { return t.index, t.term }
+func (t *Table) Index() (index, term uint64) { return t.entry.index, t.entry.term }
 
 // Clock returns the cluster time.
 func (t *Table) Clock() time.Duration { return t.clock }

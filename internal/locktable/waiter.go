@@ -11,7 +11,7 @@ import (
 // enqueue adds a request to the queues of all its locks.
 func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*lock) Reply {
 	w := &waiter{
-		pos: makePosition(a.Priority, t.index), session: c, seq: a.Seq, owner: a.Owner,
+		pos: makePosition(a.Priority, t.entry.index), session: c, seq: a.Seq, owner: a.Owner,
 		locks: slices.Clone(locks), since: t.clock,
 		timeoutAt: addSaturating(t.clock, a.Wait), mode: a.Mode, delay: a.Delay,
 		value: slices.Clone(a.Value), metadata: slices.Clone(a.Metadata), count: a.Count,
@@ -24,7 +24,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*loc
 	if a.MinHold > 0 {
 		w.metadata = effectiveMetadata(w.metadata, c) // See withMinHold.
 	}
-	r := Reply{Code: Queued, Index: t.index}
+	r := Reply{Code: Queued, Index: t.entry.index}
 	for _, l := range locks {
 		s := t.ensureExpanded(l)
 		if t.clock < t.embargoEnd {
@@ -45,7 +45,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*loc
 	t.waiters++
 	t.setWaiterDeadline(w)
 	t.touch(w)
-	t.emitWaitEvent(WaitStarted, w, 0)
+	t.out.emitWaitEvent(WaitStarted, w, 0, t.now)
 	t.processFreed()
 	return r
 }
@@ -67,18 +67,16 @@ func (t *Table) grantWaiter(w *waiter) {
 	r := t.grant(w.session, w.owner, w.mode, locks, x)
 	// The last len(locks) events are the HoldStarted events of this grant. Cluster time can pause,
 	// so the minimum distinguishes the grant from an immediate one.
-	for i := range locks {
-		t.events[len(t.events)-1-i].Waited = max(t.now-w.since, 1)
-	}
+	t.out.setWaited(len(locks), max(t.now-w.since, 1))
 	t.finishWaiter(w, r)
 }
 
 // failWaiter ends a waiter without a grant. The caller must call processFreed to grant the waiters
 // behind it.
 func (t *Table) failWaiter(w *waiter, code Code) {
-	t.emitWaitEvent(WaitFailed, w, code)
+	t.out.emitWaitEvent(WaitFailed, w, code, t.now)
 	t.withdrawWaiter(w)
-	t.finishWaiter(w, Reply{Code: code, Index: t.index})
+	t.finishWaiter(w, Reply{Code: code, Index: t.entry.index})
 }
 
 // withdrawWaiter removes a waiter from its queues without a grant, and marks its locks as freed.
@@ -104,8 +102,8 @@ func (t *Table) removeFromQueues(w *waiter) {
 // finishWaiter stores the outcome of a waiter in its record, where it remains until the client
 // acknowledges it in Request.Seen.
 func (t *Table) finishWaiter(w *waiter, r Reply) {
-	t.addEffect(Effect{Kind: WaitEnded, Session: w.session.Ref(), Seq: w.seq, Reply: r})
-	t.recordWaitTime(w.locks[0].name, t.now-w.since, r.Code)
+	t.out.addEffect(Effect{Kind: WaitEnded, Session: w.session.Ref(), Seq: w.seq, Reply: r})
+	t.out.recordWaitTime(w.locks[0].name, t.now-w.since, r.Code)
 	r.Behind, r.Slot = 0, 0 // These fields are not stored.
 	w.outcome = r
 	w.locks = nil
@@ -118,7 +116,7 @@ func (t *Table) finishWaiter(w *waiter, r Reply) {
 // ended.
 func (t *Table) dropWaiter(w *waiter) {
 	if w.outcome.Code == 0 {
-		t.emitWaitEvent(WaitFailed, w, SessionUnknown)
+		t.out.emitWaitEvent(WaitFailed, w, SessionUnknown, t.now)
 		t.withdrawWaiter(w)
 	}
 	w.removed = true
