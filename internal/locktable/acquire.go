@@ -181,7 +181,7 @@ func (t *Table) withEmbargoEnd(r Reply) Reply {
 
 // withSlot adds the slot number to a replayed reply, because stored replies do not include it.
 func (t *Table) withSlot(r Reply, name string) Reply {
-	if l := t.locks[name]; l != nil && r.Code == Granted {
+	if l := t.locks.byName[name]; l != nil && r.Code == Granted {
 		if h := l.holder(r.Token); h != nil {
 			r.Slot = h.slot
 		}
@@ -194,14 +194,14 @@ func (t *Table) withSlot(r Reply, name string) Reply {
 func (t *Table) findLocks(names []string) {
 	if t.hasObsolete() || t.scans.deferred.len() > 0 {
 		for _, name := range names {
-			if l := t.locks[name]; l != nil {
+			if l := t.locks.byName[name]; l != nil {
 				t.cleanUp(l)
 			}
 		}
 	}
 	t.requestedLocks = t.requestedLocks[:0]
 	for _, name := range names {
-		t.requestedLocks = append(t.requestedLocks, t.locks[name])
+		t.requestedLocks = append(t.requestedLocks, t.locks.byName[name])
 	}
 }
 

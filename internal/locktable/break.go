@@ -118,8 +118,8 @@ type BrokenHold struct {
 // Breaking iterates over the holds that await an [EndBroken], in token order.
 func (t *Table) Breaking() iter.Seq[BrokenHold] {
 	return func(yield func(BrokenHold) bool) {
-		for _, token := range slices.Sorted(maps.Keys(t.brokenHolds)) {
-			if !yield(t.brokenHolds[token].brokenView()) {
+		for _, token := range slices.Sorted(maps.Keys(t.holds.broken)) {
+			if !yield(t.holds.broken[token].brokenView()) {
 				return
 			}
 		}
@@ -139,7 +139,7 @@ func (h *hold) brokenView() BrokenHold {
 // BrokenHold returns the hold with the given token. If that hold does not await an [EndBroken], ok
 // is false.
 func (t *Table) BrokenHold(token uint64) (b BrokenHold, ok bool) {
-	if h := t.brokenHolds[token]; h != nil {
+	if h := t.holds.broken[token]; h != nil {
 		return h.brokenView(), true
 	}
 	return BrokenHold{}, false
@@ -148,7 +148,7 @@ func (t *Table) BrokenHold(token uint64) (b BrokenHold, ok bool) {
 // BreakOf returns the pending break of the hold with the given name and token. If there is none, ok
 // is false.
 func (t *Table) BreakOf(name string, token uint64) (b BreakMark, ok bool) {
-	l := t.locks[name]
+	l := t.locks.byName[name]
 	if l == nil {
 		return BreakMark{}, false
 	}
@@ -165,10 +165,10 @@ func (t *Table) BreakOf(name string, token uint64) (b BreakMark, ok bool) {
 func (t *Table) BrokenOf(id session.ID) iter.Seq[BrokenHold] {
 	return func(yield func(BrokenHold) bool) {
 		c := t.sessions.FindByID(id)
-		if c == nil || len(t.brokenHolds) == 0 {
+		if c == nil || len(t.holds.broken) == 0 {
 			return
 		}
-		if c.Held.holds > len(t.brokenHolds) {
+		if c.Held.holds > len(t.holds.broken) {
 			for b := range t.Breaking() {
 				if b.Session == c.Ref() && !yield(b) {
 					return
@@ -177,7 +177,7 @@ func (t *Table) BrokenOf(id session.ID) iter.Seq[BrokenHold] {
 			return
 		}
 		for h := c.Held.firstHold; h != nil; h = h.next {
-			if t.brokenHolds[h.token] != nil && !yield(h.brokenView()) {
+			if t.holds.broken[h.token] != nil && !yield(h.brokenView()) {
 				return
 			}
 		}
@@ -188,7 +188,7 @@ func (t *Table) breakHold(cmd *Break) Reply {
 	h := t.findValidHold(cmd.Name, cmd.Token)
 	if h == nil {
 		r := Reply{Code: Gone}
-		if l := t.locks[cmd.Name]; l != nil {
+		if l := t.locks.byName[cmd.Name]; l != nil {
 			r.Token = t.newestHolder(l)
 		}
 		return r
@@ -209,7 +209,7 @@ func (t *Table) breakHold(cmd *Break) Reply {
 		return Reply{Code: OK, Token: cmd.Token} // An earlier break ends the hold at least as soon.
 	}
 	s.breakMark = mark
-	t.indexBroken(h)
+	t.holds.indexBroken(h)
 	t.touch(h)
 	t.addDirtyBytes(len(mark.By) + len(mark.Reason) + len(mark.Account))
 	for l := range h.locks {
@@ -231,21 +231,9 @@ func (t *Table) findValidHold(name string, token uint64) *hold {
 	return nil
 }
 
-// indexBroken adds a broken session hold to t.brokenHolds, so that the leader can find it and
-// propose an EndBroken. A broken lease is not indexed, because it expires by itself.
-func (t *Table) indexBroken(h *hold) {
-	if h.session == nil || h.details().breakMark == nil {
-		return
-	}
-	if t.brokenHolds == nil {
-		t.brokenHolds = make(map[uint64]*hold)
-	}
-	t.brokenHolds[h.token] = h
-}
-
 func (t *Table) finishBreak(cmd *EndBroken) Reply {
 	h := t.findValidHold(cmd.Name, cmd.Token)
-	if h == nil || t.brokenHolds[h.token] == nil {
+	if h == nil || t.holds.broken[h.token] == nil {
 		return Reply{Code: Gone}
 	}
 	t.endBroken(h, h.details().breakMark)

@@ -60,15 +60,16 @@ type rowState struct {
 	memory    uint32
 }
 
-// changeTracker maintains the state hash and the set of changed records. Each node calls Cut and
-// Hash at different times, so the tracker is not part of the replicated state and must not affect
-// the result of a command.
+// changeTracker maintains the state hash, the memory usage and the set of changed records. Each
+// node calls Cut and Hash at different times, so the tracker is not part of the replicated state
+// and must not affect the result of a command.
 //
 // Records are hashed lazily by Cut and Hash. A hold that starts and ends between two calls is never
 // hashed.
 type changeTracker struct {
 	sum     session.Hash
 	count   int
+	memory  int   // see Table.Size
 	dirty   []row // records changed since the last Cut
 	bytes   int   // approximate encoded size of the dirty records
 	stale   []row // records changed since they were last hashed
@@ -196,7 +197,7 @@ func (t *Table) hash() session.Hash {
 // Cut.
 func (t *Table) touch(r row) {
 	size, memory := r.size()
-	t.setMemory(r, memory)
+	t.changes.setMemory(r, memory)
 	t.changes.touch(r, size)
 	t.budget.chargeRecord(size)
 }
@@ -246,7 +247,7 @@ func (t *Table) All() Changes {
 		}
 	}
 	var states []*expandedState
-	for _, l := range t.locks {
+	for _, l := range t.locks.byName {
 		if l.expanded != nil {
 			states = append(states, l.expanded)
 		}
@@ -255,7 +256,7 @@ func (t *Table) All() Changes {
 	for _, s := range states {
 		add(s)
 	}
-	for r := range t.revocations.all {
+	for r := range t.sessions.revocations.all {
 		add(r)
 	}
 	for m := range t.tombstones.order.all {

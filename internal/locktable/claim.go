@@ -120,7 +120,7 @@ func (t *Table) startRun(s *clientSession, a *Acquire, c *claim) Code {
 
 // completeRun records the success of a run whose release was not confirmed.
 func (t *Table) completeRun(g *ledger, s *clientSession, c *claim, o *Options) {
-	l := t.locks[g.name]
+	l := t.locks.byName[g.name]
 	var h *hold
 	if l != nil {
 		h = l.holder(o.Completed)

@@ -58,7 +58,8 @@ func SetStamp(command []byte, stamp time.Duration) {
 // Decode decodes a command. Strings in the result are copies, but byte slices alias data. For any
 // input, Decode allocates at most a constant plus a small multiple of len(data).
 func Decode(data []byte) (Command, error) {
-	return new(decoder).decode(data, func(name []byte) string { return string(name) })
+	d := &decoder{reader: reader{intern: func(name []byte) string { return string(name) }}}
+	return d.decode(data)
 }
 
 // decoder holds a reusable value for each frequent kind of command, so that Apply does not allocate
@@ -80,7 +81,7 @@ type decodable interface {
 	read(r *reader)
 }
 
-func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, error) {
+func (d *decoder) decode(data []byte) (Command, error) {
 	if len(data) < bodyOffset {
 		return nil, fmt.Errorf("%w: only %d bytes", ErrCommand, len(data))
 	}
@@ -93,7 +94,7 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 	}
 	head := Header{Stamp: time.Duration(stamp)}
 	r := &d.reader
-	*r = reader{Cursor: session.NewCursor(data[bodyOffset:]), intern: intern}
+	r.Cursor = session.NewCursor(data[bodyOffset:])
 	k := kind(data[1])
 	if k == kindWithAccount {
 		r.account(&d.account)
@@ -130,7 +131,7 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 // reader decodes the fields that are common to several commands.
 type reader struct {
 	session.Cursor
-	intern func([]byte) string
+	intern func([]byte) string // converts a lock name to a string
 }
 
 // maxFieldLen is the maximum length of any byte string in an encoded command. The stricter limits

@@ -64,7 +64,7 @@ type cycleSearch struct {
 // a parent or also wait for other locks, because a cycle cannot enter the queue at any other
 // waiter.
 func (t *Table) findLimitCycle(l *lock) []DeadlockStep {
-	if len(t.children) == 0 {
+	if len(t.holds.children) == 0 {
 		return nil
 	}
 	s := cycleSearch{t: t, queued: true}
@@ -166,7 +166,7 @@ func (s *cycleSearch) mayBeStuck(n vertex) bool {
 		return s.stuck.vertices[n]
 	case h != nil:
 		// Any client can release a lease, so its children do not block it.
-		return h.session != nil && h.session.Alive() && (len(s.t.children[h.token]) > 0 || s.isNewParent(h))
+		return h.session != nil && h.session.Alive() && (len(s.t.holds.children[h.token]) > 0 || s.isNewParent(h))
 	default:
 		return n.waiter == s.request || s.t.isWaiting(n.waiter)
 	}
@@ -188,10 +188,10 @@ func (s *cycleSearch) childrenOf(h *hold) []vertex {
 		}
 		return []vertex{{waiter: s.request}}
 	}
-	if !s.spend(len(s.t.children[h.token])) {
+	if !s.spend(len(s.t.holds.children[h.token])) {
 		return nil
 	}
-	children := s.t.children.sorted(h.token)
+	children := s.t.holds.children.sorted(h.token)
 	if s.isNewParent(h) {
 		children = slices.Insert(children, 0, vertex{waiter: s.request})
 	}
@@ -275,7 +275,7 @@ func (s *cycleSearch) followHolders(l *lock, visit func(vertex)) {
 		}
 		return
 	}
-	holders, parents := l.expanded.holders.len(), len(s.t.children)
+	holders, parents := l.expanded.holders.len(), len(s.t.holds.children)
 	if !s.spend(min(holders, parents)) {
 		return
 	}
@@ -285,8 +285,8 @@ func (s *cycleSearch) followHolders(l *lock, visit func(vertex)) {
 		}
 		return
 	}
-	tokens := slices.Sorted(maps.Keys(s.t.children))
-	if parent := s.request.extras().parent; s.t.children[parent] == nil {
+	tokens := slices.Sorted(maps.Keys(s.t.holds.children))
+	if parent := s.request.extras().parent; s.t.holds.children[parent] == nil {
 		tokens = append(tokens, parent)
 	}
 	for _, token := range tokens {

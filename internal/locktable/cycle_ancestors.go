@@ -29,7 +29,7 @@ func (t *Table) mayDelayRequestedLocks(token uint64) bool {
 
 // followHold reports whether the search reaches a requested lock or its limit from a hold.
 func (s *dependentSearch) followHold(token uint64) bool {
-	h := s.t.sessionHolds.get(token)
+	h := s.t.holds.ofSessions.get(token)
 	if h == nil {
 		return false
 	}
@@ -71,9 +71,9 @@ func (s *dependentSearch) followWaiters(waiters *orderedList[waiter]) bool {
 // ancestorsOf returns the session hold with this token, its parent and so on, at most maxParentScan
 // holds.
 func (t *Table) ancestorsOf(token uint64) (holds []*hold) {
-	for h := t.sessionHolds.get(token); h != nil && len(holds) < maxParentScan; {
+	for h := t.holds.ofSessions.get(token); h != nil && len(holds) < maxParentScan; {
 		holds = append(holds, h)
-		h = t.sessionHolds.get(h.details().parent)
+		h = t.holds.ofSessions.get(h.details().parent)
 	}
 	return holds
 }

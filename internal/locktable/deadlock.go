@@ -59,7 +59,7 @@ type dependency struct {
 // another request depends on the new one. That is possible only if the new request has a parent or
 // overtakes a waiter.
 func (t *Table) findCycle(c *clientSession, a *Acquire) []DeadlockStep {
-	if a.Parent == 0 && len(t.children) == 0 {
+	if a.Parent == 0 && len(t.holds.children) == 0 {
 		// Waiters depend only on earlier waiters and on holds, so a cycle requires a parent.
 		return nil
 	}
@@ -262,11 +262,11 @@ func (s *legacySearch) childrenOf(h *hold) []vertex {
 	if h.session == nil {
 		return nil
 	}
-	if n := len(s.t.children[h.token]); n > maxEdges {
+	if n := len(s.t.holds.children[h.token]); n > maxEdges {
 		s.edges += n
 		return nil
 	}
-	children := s.t.children.sorted(h.token)
+	children := s.t.holds.children.sorted(h.token)
 	if !s.queued && s.request.extras().parent == h.token {
 		children = append(children, vertex{waiter: s.request})
 	}

@@ -30,7 +30,7 @@ func (t *Table) EmbargoLeft() time.Duration { return max(t.embargoEnd-t.clock, 0
 // MayHaveEnded reports whether a valid token belongs to a restored lease whose end the backup may
 // lack. Only a renewal, which is possible after the embargo, shows that its holder still has it.
 func (t *Table) MayHaveEnded(name string, token uint64) bool {
-	h := t.locks[name].holder(token)
+	h := t.locks.byName[name].holder(token)
 	switch x := h.extras(); {
 	case !t.isRestored(h):
 		return false

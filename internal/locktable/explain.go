@@ -32,7 +32,7 @@ type Explanation struct {
 // Explain reports what currently prevents the request from acquiring the first lock that it names.
 // It does not modify the table.
 func (t *Table) Explain(a *Acquire) Explanation {
-	l := t.locks[a.Names[0]]
+	l := t.locks.byName[a.Names[0]]
 	pos := makePosition(a.Priority, t.entry.index+1)
 	switch {
 	case t.clock < t.embargoEnd:
@@ -52,7 +52,7 @@ func (t *Table) Explain(a *Acquire) Explanation {
 // LimitFor returns the number of slots that would apply to the request in the first lock that it
 // names. The result is 0 if that lock is not a semaphore.
 func (t *Table) LimitFor(a *Acquire) uint32 {
-	l := t.locks[a.Names[0]]
+	l := t.locks.byName[a.Names[0]]
 	if l == nil || l.limit == 0 {
 		return 0
 	}

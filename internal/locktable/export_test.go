@@ -15,7 +15,7 @@ func (t *Table) StrandedWaiter() *Waiter {
 	if t.clock < t.embargoEnd || t.hasObsoleteRecordsV1() {
 		return nil
 	}
-	for _, l := range t.locks {
+	for _, l := range t.locks.byName {
 		if l.expanded == nil {
 			continue
 		}
@@ -32,6 +32,6 @@ func (t *Table) StrandedWaiter() *Waiter {
 // IsInRetryDelay reports whether the first waiter of a lock is a run that is examined again when its
 // retry delay ends.
 func (t *Table) IsInRetryDelay(name string) bool {
-	w := t.locks[name].expanded.queue.first()
+	w := t.locks.byName[name].expanded.queue.first()
 	return t.retryTime(name, w.extras().claim) != 0 && w.extras().recheckAt != 0
 }

@@ -293,9 +293,7 @@ func (t *Table) clearDeferred(l *lock) {
 // removeLock removes an empty lock from the table. If its last hold ended abnormally, a tombstone
 // preserves the end reason for the next holder.
 func (t *Table) removeLock(l *lock, last lastEnd) {
-	l.removed = true
-	delete(t.locks, l.name)
-	t.catalog.remove(l)
+	t.locks.remove(l)
 	if l.expanded != nil {
 		t.clearDeferred(l)
 		t.touch(l.expanded)

@@ -88,7 +88,7 @@ func (t *Table) nominate(cmd *Nominate) Reply {
 // findNominee returns the waiter that the command selects, or nil if it is not waiting for the
 // lock.
 func (t *Table) findNominee(cmd *Nominate) *waiter {
-	l := t.locks[cmd.Name]
+	l := t.locks.byName[cmd.Name]
 	if l.expanded == nil {
 		return nil
 	}

@@ -9,13 +9,12 @@ import (
 
 // getOrCreateLock returns the named lock, creating it with the given limit if it does not exist.
 func (t *Table) getOrCreateLock(name string, limit uint32) *lock {
-	l := t.locks[name]
+	l := t.locks.byName[name]
 	if l != nil {
 		return l
 	}
 	l = &lock{name: name, limit: limit}
-	t.locks[name] = l
-	t.catalog.add(l)
+	t.locks.add(l)
 	if last := t.takeTombstone(name); last.How != NotEnded {
 		t.ensureExpanded(l).lastEnd = last
 	}
@@ -28,7 +27,7 @@ func (t *Table) ensureExpanded(l *lock) *expandedState {
 		l.ensureExpanded(t.lastToken)
 		t.touch(l.expanded)
 		if sole != nil {
-			t.updateMemory(sole)
+			t.changes.updateMemory(sole)
 		}
 	}
 	return l.expanded
@@ -61,7 +60,7 @@ func newHoldExtra(
 // grant creates a hold on the given locks. The caller must have checked that all of them admit it.
 func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, x *holdExtra) Reply {
 	t.lastToken++
-	t.holds++
+	t.holds.count++
 	h := &hold{
 		token:   t.lastToken,
 		index:   t.entry.index,
@@ -84,8 +83,8 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 		t.addUsage(x.account, 0, 1, 0)
 		r.Deadline = addSaturating(t.clock, x.ttl)
 		t.setHoldDeadline(h, r.Deadline)
-		t.indexTakeover(h)
-		t.leaseIDs.add(h, 1)
+		t.holds.indexTakeover(h)
+		t.holds.leaseIDs.add(h, 1)
 	} else {
 		t.linkHold(h)
 	}
@@ -253,7 +252,7 @@ func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration
 	}
 	x := h.extra
 	t.unindexLease(h)
-	t.clearHolderState(h)
+	t.holds.clearHolderState(h)
 	h.session = nil
 	x.endReason = reason
 	x.ttl = 0
@@ -266,12 +265,12 @@ func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration
 // unindexLease removes a lease from the indexes and from the counts of its account and its session.
 func (t *Table) unindexLease(h *hold) {
 	x := h.extra
-	delete(t.takeovers, x.takenFrom)
-	t.leaseIDs.add(h, -1)
+	delete(t.holds.takeovers, x.takenFrom)
+	t.holds.leaseIDs.add(h, -1)
 	t.addUsage(x.account, 0, -1, 0)
 	x.account = nil
 	if x.acquirer != 0 {
-		t.countKey(h, -1)
+		t.holds.countKey(h, -1)
 		if c := t.sessions.At(x.acquirer); c != nil {
 			c.Held.leases--
 		}
@@ -283,10 +282,10 @@ func (t *Table) unindexLease(h *hold) {
 func (t *Table) removeHold(h *hold, end HoldEnd) {
 	if h.extra != nil {
 		t.unindexLease(h)
-		t.clearHolderState(h)
+		t.holds.clearHolderState(h)
 	}
 	h.removed = true
-	t.holds--
+	t.holds.count--
 	t.touch(h)
 	for l := range h.locks {
 		if s := l.expanded; s != nil {
@@ -334,36 +333,13 @@ func (t *Table) cancelDeadline(d **deadline) {
 }
 
 // linkHold adds a hold to its session and its parent. Its token must be the highest so far.
-func (t *Table) linkHold(x *hold) {
-	t.sessionHolds.push(x.token, x)
-	t.addSessionUsage(x.session, 1, 0)
-	t.children.add(x.details().parent, vertex{hold: x})
-	h := &x.session.Held
-	x.prev = h.lastHold
-	if x.prev == nil {
-		h.firstHold = x
-	} else {
-		x.prev.next = x
-	}
-	h.lastHold = x
-	h.holds++
+func (t *Table) linkHold(h *hold) {
+	t.holds.link(h)
+	t.addSessionUsage(h.session, 1, 0)
 }
 
 // unlinkHold removes a hold from its session.
-func (t *Table) unlinkHold(x *hold) {
-	t.sessionHolds.remove(x.token)
-	t.addSessionUsage(x.session, -1, 0)
-	h := &x.session.Held
-	if x.prev == nil {
-		h.firstHold = x.next
-	} else {
-		x.prev.next = x.next
-	}
-	if x.next == nil {
-		h.lastHold = x.prev
-	} else {
-		x.next.prev = x.prev
-	}
-	x.prev, x.next = nil, nil
-	h.holds--
+func (t *Table) unlinkHold(h *hold) {
+	t.holds.unlink(h)
+	t.addSessionUsage(h.session, -1, 0)
 }

@@ -73,25 +73,6 @@ func (w *waiter) slotCount() int { return int(max(w.count, 1)) }
 // index returns the index of the entry that queued the waiter.
 func (w *waiter) index() uint64 { return indexOf(w.pos) }
 
-// clearHolderState clears the details that apply only while a hold has a holder. The hold keeps its
-// slots and its limit.
-func (t *Table) clearHolderState(h *hold) {
-	d := h.extra.details
-	if d == nil {
-		return
-	}
-	t.children.remove(d.parent, vertex{hold: h})
-	delete(t.brokenHolds, h.token)
-	d.parent = 0
-	d.breakMark = nil
-	d.successor = 0
-	d.successorSeq = 0
-	d.minHoldEnd = 0
-	d.retryFailed = false
-	d.retainedReason = NotEnded
-	d.workEnd = nil
-}
-
 // newHoldDetails returns the details for a new hold, or nil if it needs none.
 func newHoldDetails(count, limit uint32, parent uint64, c *claim) *holdDetails {
 	if count <= 1 && limit == 0 && parent == 0 && c == nil {

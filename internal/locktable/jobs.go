@@ -121,7 +121,7 @@ func (t *Table) markJobs(names []string, mode Mode, o *Options, c *claim) {
 func (t *Table) declareSchedule(name string, o *Options, c *claim) {
 	if r := t.runs.byName[name]; !r.isDeclared() || r.job.schedule == "" {
 		t.importSuccess(name, c)
-		t.adoptRun(t.locks[name])
+		t.adoptRun(t.locks.byName[name])
 	}
 	t.updateRun(name, func(r *run) {
 		t.updateJob(r, Exclusive, 0, o.UnixMilli)
@@ -192,7 +192,7 @@ func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
 			continue
 		}
 		isOverdue := j.succeededAt != 0 && j.dueAt() < cmp.Or(now, math.MaxUint64)
-		if isOverdue || t.locks[r.name] != nil || slices.Contains(requested, r.name) {
+		if isOverdue || t.locks.byName[r.name] != nil || slices.Contains(requested, r.name) {
 			continue
 		}
 		victim, victimRank = r, j.rank()

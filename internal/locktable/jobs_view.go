@@ -101,7 +101,7 @@ func (t *Table) jobDetails(r *run) JobDetails {
 		Text: j.schedule, Since: j.countFrom, Successes: t.ledgers.byName[r.name].successes(), Missed: j.missed,
 	}
 	if d.Running.Token != 0 {
-		if c := t.locks[r.name].holder(d.Running.Token).details().claim; c != nil {
+		if c := t.locks.byName[r.name].holder(d.Running.Token).details().claim; c != nil {
 			d.Schedule.Running = c.period
 		}
 	}
@@ -109,7 +109,7 @@ func (t *Table) jobDetails(r *run) JobDetails {
 }
 
 func (t *Table) runningHold(r *run) ActiveHold {
-	if l := t.locks[r.name]; l != nil {
+	if l := t.locks.byName[r.name]; l != nil {
 		for h := range (ScannedLock{t, l}).ActiveHolds {
 			if !t.isRun(l, l.holder(h.Token)) {
 				break // All holds of a lock have the same mode.

@@ -19,9 +19,6 @@ type keyRevision struct {
 	acquiredAt time.Duration
 }
 
-// keyOwner identifies one client of a gateway.
-type keyOwner struct{ session, owner uint64 }
-
 func (t *Table) updateKeys(cmd *UpdateKeys) Reply {
 	names := make([]string, len(cmd.Keys))
 	for i := range cmd.Keys {
@@ -198,7 +195,7 @@ func (t *Table) putKey(c *clientSession, u *KeyUpdate, cmd *UpdateKeys) {
 		x.revision = &revision
 	}
 	h := l.holder(t.grant(c, cmd.Guard.Owner, Exclusive, []*lock{l}, x).Token)
-	t.countKey(h, 1)
+	t.holds.countKey(h, 1)
 	t.moveKeyDeadline(x, max(t.keyDeadline(u, cmd), x.keyRevision().minExpiry))
 }
 
@@ -279,16 +276,4 @@ func (x *holdExtra) keyRevision() keyRevision {
 // and granted a higher token.
 func (t *Table) isRestored(h *hold) bool {
 	return h.index < t.incarnationEnd.Index
-}
-
-// countKey adds delta to the count of the owner of the lease h, if it is a key with an owner.
-func (t *Table) countKey(h *hold, delta int) {
-	if !h.extra.isKey || h.owner == 0 {
-		return
-	}
-	owner := keyOwner{h.extra.acquirer, h.owner}
-	t.keysByOwner[owner] += delta
-	if t.keysByOwner[owner] == 0 {
-		delete(t.keysByOwner, owner)
-	}
 }

@@ -32,7 +32,7 @@ func (t *Table) Key(name string, clock time.Duration) KeyState {
 	}
 	s.Token = first.Token
 	if first.IsKey {
-		h := t.locks[name].holder(first.Token)
+		h := t.locks.byName[name].holder(first.Token)
 		s.IsKey = true
 		s.Value = first.Value
 		s.Restored = first.Restored
@@ -57,5 +57,5 @@ func (t *Table) OwnerTotal(ref session.Ref, owner uint64) int {
 	if owner == 0 {
 		return t.SessionTotal(ref)
 	}
-	return t.keysByOwner[keyOwner{ref.Index, owner}]
+	return t.holds.keysByOwner[keyOwner{ref.Index, owner}]
 }

@@ -43,7 +43,7 @@ func (t *Table) leaseIDInUse(locks []*lock, id session.ID) bool {
 		return false
 	}
 	for _, l := range locks {
-		if t.leaseIDs[leaseKey{l, id}] > 0 {
+		if t.holds.leaseIDs[leaseKey{l, id}] > 0 {
 			return true
 		}
 	}

@@ -145,7 +145,7 @@ func (t *Table) setLedgerDeadline(g *ledger, at time.Duration) {
 
 // expireLedger removes g at its deadline, unless a run or a standby may still need it.
 func (t *Table) expireLedger(g *ledger) {
-	if t.locks[g.name] != nil {
+	if t.locks.byName[g.name] != nil {
 		t.extendLedger(g, ledgerExtension)
 	} else {
 		t.removeLedger(g)
@@ -217,7 +217,7 @@ func (t *Table) recordMissed(g *ledger, c *claim) {
 func (t *Table) importSuccess(name string, c *claim) {
 	var end uint64
 	var took time.Duration
-	if l, r := t.locks[name], t.runs.byName[name]; t.hasSucceeded(l) {
+	if l, r := t.locks.byName[name], t.runs.byName[name]; t.hasSucceeded(l) {
 		h := l.firstHolder()
 		end, took = h.details().workEnd.UnixMilli, h.details().workEnd.At-h.since
 	} else if r != nil && r.job != nil && (r.job.succeededInPeriod || t.isOldExclusiveJob(r.job)) {

@@ -65,9 +65,7 @@ func (l *Loader) Expect(records int) {
 	const maxPrealloc = 1 << 20
 	records = min(records, maxPrealloc)
 	l.holds = slices.Grow(l.holds, records)
-	if len(l.table.locks) == 0 {
-		l.table.locks = make(map[string]*lock, records)
-	}
+	l.table.locks.reserve(records)
 }
 
 // Add adds a record. It does not retain r.Key or r.Value.
@@ -86,7 +84,7 @@ func (l *Loader) Add(r Record) error {
 	t.changes.count++
 	// The size of a hold or waiter depends on its locks, which Done resolves.
 	if r.Key[0] != keyHold && r.Key[0] != keyWait {
-		t.updateMemory(row)
+		t.changes.updateMemory(row)
 	}
 	return nil
 }
@@ -436,10 +434,10 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
-	if l.table.locks[name] != nil {
+	if l.table.locks.byName[name] != nil {
 		return nil, session.ErrRange
 	}
-	l.table.locks[name] = k
+	l.table.locks.load(k)
 	return k.expanded, nil
 }
 
@@ -501,20 +499,20 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 			return errNoSession
 		}
 		t.linkHold(h)
-		t.indexBroken(h)
+		t.holds.indexBroken(h)
 	} else {
 		t.setHoldDeadline(h, h.extra.expiresAt)
-		t.indexTakeover(h)
-		t.countKey(h, 1)
+		t.holds.indexTakeover(h)
+		t.holds.countKey(h, 1)
 		if c := t.sessions.At(h.extra.acquirer); c != nil {
 			c.Held.leases++
 		}
 	}
 	for i, name := range loaded.names {
-		k := t.locks[name]
+		k := t.locks.byName[name]
 		if k == nil {
 			k = &lock{name: name}
-			t.locks[name] = k
+			t.locks.load(k)
 		}
 		if k.expanded == nil && (k.soleHold != nil || h.mode != Exclusive) {
 			return errNoLock
@@ -528,9 +526,9 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 		}
 		k.add(h)
 	}
-	t.leaseIDs.add(h, 1)
-	t.updateMemory(h)
-	t.holds++
+	t.holds.leaseIDs.add(h, 1)
+	t.changes.updateMemory(h)
+	t.holds.count++
 	return nil
 }
 
@@ -541,12 +539,12 @@ func (l *Loader) attachWaiter(loaded loadedWaiter) error {
 		return errNoSession
 	}
 	w.session.Held.linkWaiter(w)
-	defer l.table.updateMemory(w)
+	defer l.table.changes.updateMemory(w)
 	if w.outcome.Code != 0 {
 		return nil
 	}
 	for _, name := range loaded.names {
-		k := l.table.locks[name]
+		k := l.table.locks.byName[name]
 		if k == nil || k.expanded == nil {
 			return errNoLock
 		}
@@ -555,10 +553,9 @@ func (l *Loader) attachWaiter(loaded loadedWaiter) error {
 	for _, k := range w.locks { // enqueue requires the complete list of locks.
 		k.expanded.enqueue(w)
 	}
-	w.session.Held.queued++
+	l.table.sessions.addQueued(w.session, 1)
 	l.table.addSessionUsage(w.session, 0, 1)
-	l.table.children.add(w.extras().parent, vertex{waiter: w})
-	l.table.waiters++
+	l.table.holds.children.add(w.extras().parent, vertex{waiter: w})
 	l.table.setWaiterDeadline(w)
 	return nil
 }
@@ -566,15 +563,8 @@ func (l *Loader) attachWaiter(loaded loadedWaiter) error {
 // finish builds the ordered indexes of the table.
 func (l *Loader) finish() error {
 	t := l.table
-	for c := range t.sessions.All() {
-		t.sessionsByIndex.push(c.Ref().Index, &c.Held)
-	}
-	locks := make([]*lock, 0, len(t.locks))
-	for _, k := range t.locks {
-		locks = append(locks, k)
-	}
-	slices.SortFunc(locks, byName)
-	t.catalog.reset(locks)
+	t.sessions.buildOrder()
+	locks := t.locks.buildCatalog()
 	var deferred []*expandedState
 	for _, k := range locks {
 		if k.expanded != nil && (k.expanded.deferredKey != 0 || k.isEmpty()) {

@@ -5,7 +5,7 @@ import "github.com/lockd/lockd/session"
 // HoldNames returns all names of the hold that has this token and includes this name. It returns
 // nil if there is no such hold. The names of a hold never change.
 func (t *Table) HoldNames(name string, token uint64) []string {
-	l := t.locks[name]
+	l := t.locks.byName[name]
 	if l == nil {
 		return nil
 	}
@@ -22,7 +22,7 @@ func (t *Table) HoldNames(name string, token uint64) []string {
 
 // NewestHolder returns the token of the newest valid hold on a lock, or 0 if there is none.
 func (t *Table) NewestHolder(name string) uint64 {
-	if l := t.locks[name]; l != nil {
+	if l := t.locks.byName[name]; l != nil {
 		return t.newestHolder(l)
 	}
 	return 0
@@ -41,7 +41,7 @@ type Lease struct {
 // LeasesByID returns the valid leases on a lock with this ID, oldest first. Unlike [Table.Lock],
 // it examines every holder. Leases granted before cluster version 5 can share an ID.
 func (t *Table) LeasesByID(name string, id session.ID) []Lease {
-	l := t.locks[name]
+	l := t.locks.byName[name]
 	if l == nil || id == (session.ID{}) {
 		return nil
 	}

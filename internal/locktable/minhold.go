@@ -69,7 +69,7 @@ func (t *Table) retain(h *hold, reason EndReason, endTime time.Duration, workEnd
 		}
 	}
 	t.unlinkHold(h)
-	t.clearHolderState(h)
+	t.holds.clearHolderState(h)
 	h.session, h.levels = nil, 1
 	x.details.retainedReason = reason
 	x.leaseID, x.ttl = c.Ref().ID.RetainedLease(h.token), minHoldEnd-h.since
@@ -84,7 +84,7 @@ func (t *Table) retain(h *hold, reason EndReason, endTime time.Duration, workEnd
 		x.account = t.accountByName(a.Name)
 		t.addUsage(x.account, 0, 1, 0)
 	}
-	t.leaseIDs.add(h, 1)
+	t.holds.leaseIDs.add(h, 1)
 	t.setHoldDeadline(h, minHoldEnd)
 	t.keepWorkEnd(h, reason, endTime, workEnd)
 	t.touch(h)
@@ -96,12 +96,12 @@ func (t *Table) retainLease(h *hold, until time.Duration, workEnd *WorkEnd) {
 	x := h.extra
 	t.out.notifyRevoked(h, Released)
 	kept := h.details().workEnd // The lease may already be retained.
-	t.clearHolderState(h)
+	t.holds.clearHolderState(h)
 	d := h.mutableDetails()
 	d.retainedReason, d.workEnd = Released, kept
-	t.leaseIDs.add(h, -1)
+	t.holds.leaseIDs.add(h, -1)
 	x.leaseID = x.leaseID.RetainedLease(h.token)
-	t.leaseIDs.add(h, 1)
+	t.holds.leaseIDs.add(h, 1)
 	x.delay = 0
 	x.ttl = until - h.since
 	x.expiresAt = until

@@ -11,7 +11,7 @@ import (
 // ended sessions until their records are removed, which makes it cheap enough to call after every
 // entry.
 func (t *Table) Queued(name string) int {
-	if l := t.locks[name]; l != nil && l.expanded != nil {
+	if l := t.locks.byName[name]; l != nil && l.expanded != nil {
 		return l.expanded.queue.len()
 	}
 	return 0
@@ -21,10 +21,10 @@ func (t *Table) Queued(name string) int {
 // for each.
 func (t *Table) Queues() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
-		if t.waiters == 0 {
+		if t.sessions.queued == 0 {
 			return
 		}
-		for l := range t.catalog.allFrom("") {
+		for l := range t.locks.catalog.allFrom("") {
 			if n := t.Queued(l.name); n > 0 && !yield(l.name, n) {
 				return
 			}
@@ -36,7 +36,7 @@ func (t *Table) Queues() iter.Seq2[string, int] {
 // request for several slots counts once per slot. If the session is not waiting for the lock, Ahead
 // counts the whole queue.
 func (t *Table) Ahead(name string, ref session.Ref) int {
-	l := t.locks[name]
+	l := t.locks.byName[name]
 	if l == nil || l.expanded == nil {
 		return 0
 	}

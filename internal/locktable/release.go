@@ -9,12 +9,12 @@ import (
 
 // findLock cleans up the named lock and returns it, or nil if it does not exist.
 func (t *Table) findLock(name string) *lock {
-	l := t.locks[name]
+	l := t.locks.byName[name]
 	if l == nil || (!t.hasObsolete() && t.scans.deferred.len() == 0) {
 		return l
 	}
 	t.cleanUp(l)
-	return t.locks[name]
+	return t.locks.byName[name]
 }
 
 // findSessionHold returns the session's hold with the given name and token, or nil. It checks the
@@ -116,7 +116,7 @@ func containsName(name string, locks iter.Seq[*lock]) bool {
 // version 5 on.
 func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
 	if t.findsHoldsByToken() {
-		h := t.sessionHolds.get(token)
+		h := t.holds.ofSessions.get(token)
 		return h != nil && h.session == c && !containsName(name, h.locks)
 	}
 	h, n := c.Held.lastHold, 0
@@ -296,7 +296,7 @@ func (t *Table) detachLease(h *hold) {
 	t.out.notifyRevoked(h, HandedOver)
 	t.out.recordHoldTime(h, t.clock, HandedOver)
 	h.removed = true
-	t.holds--
+	t.holds.count--
 	t.touch(h)
 	for l := range h.locks {
 		l.remove(h)
@@ -306,20 +306,13 @@ func (t *Table) detachLease(h *hold) {
 	}
 }
 
-// indexTakeover indexes a lease that resulted from a takeover, for replayTakeover.
-func (t *Table) indexTakeover(h *hold) {
-	if oldToken := h.extra.takenFrom; oldToken != 0 {
-		t.takeovers[oldToken] = h
-	}
-}
-
 // replayTakeover returns the reply to a retry of a takeover that succeeded, and Gone otherwise.
 func (t *Table) replayTakeover(cmd *TakeLease) Reply {
-	l := t.locks[cmd.Name]
+	l := t.locks.byName[cmd.Name]
 	if l == nil {
 		return Reply{Code: Gone}
 	}
-	h := t.takeovers[cmd.Token]
+	h := t.holds.takeovers[cmd.Token]
 	if h == nil || l.holder(h.token) != h || h.extra.leaseID != cmd.NewID || !t.isValid(h) {
 		return Reply{Code: Gone}
 	}

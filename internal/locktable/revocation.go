@@ -75,20 +75,15 @@ func (t *Table) recordRevocation(h *hold, mark *BreakMark) {
 		Session: h.session.Ref(), Name: h.lock.name, Token: h.token, Index: t.entry.index, At: t.clock,
 		By: mark.By, Account: mark.Account, Reason: mark.Reason,
 	}
-	t.addRevocation(h.session, r)
+	t.sessions.addRevocation(h.session, r)
 	t.touch(r)
-}
-
-func (t *Table) addRevocation(c *clientSession, r *revocation) {
-	c.Held.revocations = append(c.Held.revocations, r)
-	t.revocations.push(r.Index, r)
 }
 
 // pruneRevocations removes expired revocations. They are not in the deadline heap, so they do not
 // cause ticks in an idle cluster.
 func (t *Table) pruneRevocations() {
 	for range revocationsPerEntry {
-		r := t.revocations.first()
+		r := t.sessions.revocations.first()
 		if r == nil || !r.Expired(t.clock) {
 			return
 		}
@@ -97,13 +92,7 @@ func (t *Table) pruneRevocations() {
 }
 
 func (t *Table) dropOldestRevocation(c *clientSession) {
-	r := c.Held.revocations[0]
-	c.Held.revocations[0] = nil
-	c.Held.revocations = c.Held.revocations[1:]
-	if len(c.Held.revocations) == 0 {
-		c.Held.revocations = nil
-	}
-	t.revocations.remove(r.Index)
+	r := t.sessions.removeOldestRevocation(c)
 	r.removed = true
 	t.touch(r)
 }
@@ -177,7 +166,7 @@ func (l *Loader) attachRevocations() error {
 			return fmt.Errorf("%w: revocation %d: %w", ErrCorrupt, r.Index, session.ErrRange)
 		}
 		previousIndex, r.Session = r.Index, c.Ref()
-		l.table.addRevocation(c, r)
+		l.table.sessions.addRevocation(c, r)
 	}
 	return nil
 }

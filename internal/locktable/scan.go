@@ -35,7 +35,7 @@ type ActiveHold struct {
 // from. It does not examine other locks.
 func (t *Table) Scan(prefix, from string) iter.Seq[ScannedLock] {
 	return func(yield func(ScannedLock) bool) {
-		for l := range t.catalog.allFrom(max(prefix, from)) {
+		for l := range t.locks.catalog.allFrom(max(prefix, from)) {
 			if !strings.HasPrefix(l.name, prefix) || (t.inUse(l) && !yield(ScannedLock{t, l})) {
 				return
 			}

@@ -1,7 +1,6 @@
 package locktable
 
 import (
-	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -13,10 +12,8 @@ func (t *Table) open(cmd *Open) Reply {
 		t.accountByName(cmd.For.Name).Sessions >= int(cmd.For.Sessions) {
 		return Reply{Code: SessionQuota}
 	}
-	c, created := t.sessions.Open(t.entry.index, cmd.ID, cmd.TTL, cmd.Grace, slices.Clone(cmd.Metadata))
+	c, created := t.sessions.open(t.entry.index, cmd)
 	if created {
-		c.Held.session = c
-		t.sessionsByIndex.push(t.entry.index, &c.Held)
 		t.assignAccount(c, cmd.For)
 		t.touch(&c.Held)
 		t.out.addEffect(Effect{Kind: Opened, Session: c.Ref()})
@@ -94,8 +91,7 @@ func (t *Table) collectEnded() {
 		default:
 			c.Held.removed = true
 			t.touch(&c.Held)
-			t.sessionsByIndex.remove(c.Ref().Index)
-			t.sessions.Forget()
+			t.sessions.forget(c)
 		}
 		t.processFreedBatchV1()
 	}

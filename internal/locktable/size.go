@@ -17,23 +17,23 @@ const (
 	revocationMemory    = 188
 	leaseIDMemory       = 56 // per name of a lease in leaseIDs
 	holdDetailsMemory   = 112
-	childMemory         = 230 // per child in Table.children
+	childMemory         = 230 // per child in holdIndex.children
 )
 
 // Size returns the estimated memory usage of the state in bytes. It is computed from the records
 // alone, so it is the same on every node.
-func (t *Table) Size() int { return t.size }
+func (t *Table) Size() int { return t.changes.memory }
 
 // setMemory records the current memory usage of a record and updates the total.
-func (t *Table) setMemory(r row, memory int) {
+func (c *changeTracker) setMemory(r row, memory int) {
 	s := r.state()
-	t.size += memory - int(s.memory)
+	c.memory += memory - int(s.memory)
 	s.memory = uint32(memory)
 }
 
-func (t *Table) updateMemory(r row) {
+func (c *changeTracker) updateMemory(r row) {
 	_, memory := r.size()
-	t.setMemory(r, memory)
+	c.setMemory(r, memory)
 }
 
 func (h *holdings) size() (encoded, memory int) {

@@ -20,27 +20,15 @@ type Table struct {
 	// lastUnclaimedToken is the last token that was issued before cluster version 9.
 	lastUnclaimedToken uint64
 
-	sessions        *session.Table[holdings]
-	sessionsByIndex orderedList[holdings] // the same sessions, ordered by index
-	sessionHolds    orderedList[hold]     // the holds of all sessions, by token
-	locks           map[string]*lock
-	catalog         catalog // the same locks, ordered by name
-	deadlines       deadlineHeap
-	scans           scanQueue
-	tombstones      tombstones
-	runs            runs
-	ledgers         ledgers
-	brokenHolds     map[uint64]*hold        // session holds that await an EndBroken, by token
-	revocations     orderedList[revocation] // by entry index
-	// takeovers maps the token of a lease that was taken over to the lease that replaced it.
-	takeovers   map[uint64]*hold
-	leaseIDs    leaseIDs
-	children    childIndex
-	accounts    map[string]*account
-	keysByOwner map[keyOwner]int
-	size        int // see Size
-	holds       int // number of holds, including lock-delays
-	waiters     int // number of queued waiters
+	sessions   sessionTable
+	locks      lockIndex
+	holds      holdIndex
+	deadlines  deadlineHeap
+	scans      scanQueue
+	tombstones tombstones
+	runs       runs
+	ledgers    ledgers
+	accounts   map[string]*account
 
 	// The following fields are valid only while an entry is being applied.
 	//
@@ -52,7 +40,6 @@ type Table struct {
 	requestedLocks []*lock // locks of the current Acquire; see findLocks
 	fingerprint    uint32  // see requestFingerprint
 	decoder        decoder
-	intern         func([]byte) string
 
 	changes changeTracker
 }
@@ -60,29 +47,17 @@ type Table struct {
 // NewTable returns an empty table to which no entry has been applied.
 func NewTable() *Table {
 	t := &Table{
-		version:     VersionFirst,
-		sessions:    session.NewTable[holdings](),
-		locks:       make(map[string]*lock),
-		takeovers:   make(map[uint64]*hold),
-		leaseIDs:    make(leaseIDs),
-		children:    make(childIndex),
-		accounts:    make(map[string]*account),
-		keysByOwner: make(map[keyOwner]int),
-		tombstones:  tombstones{byName: make(map[string]*tombstone)},
-		runs:        runs{byName: make(map[string]*run)},
-		ledgers:     ledgers{byName: make(map[string]*ledger)},
+		version:    VersionFirst,
+		sessions:   sessionTable{Table: session.NewTable[holdings]()},
+		locks:      lockIndex{byName: make(map[string]*lock)},
+		holds:      newHoldIndex(),
+		accounts:   make(map[string]*account),
+		tombstones: tombstones{byName: make(map[string]*tombstone)},
+		runs:       runs{byName: make(map[string]*run)},
+		ledgers:    ledgers{byName: make(map[string]*ledger)},
 	}
-	t.intern = t.internName
+	t.decoder.reader.intern = t.locks.intern
 	return t
-}
-
-// internName converts name to a string. If the lock exists, it returns the lock's string to avoid
-// an allocation.
-func (t *Table) internName(name []byte) string {
-	if l := t.locks[string(name)]; l != nil {
-		return l.name
-	}
-	return string(name)
 }
 
 // Apply applies one committed entry. The index must increase with every call.
@@ -94,7 +69,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	if index <= t.entry.index {
 		return Applied{}, fmt.Errorf("apply entry %d: entry %d is already applied", index, t.entry.index)
 	}
-	cmd, err := t.decoder.decode(data, t.intern)
+	cmd, err := t.decoder.decode(data)
 	if err != nil {
 		return Applied{}, fmt.Errorf("apply entry %d: %w", index, err)
 	}

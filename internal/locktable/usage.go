@@ -53,11 +53,11 @@ func (u *Usage) Read(t *Table, records int) (more bool) {
 	startName := ""
 	if u.sampleInterval == 0 {
 		live, ended := t.sessions.Len()
-		u.sampleInterval = 1 + (t.holds+t.waiters+live+ended)/maxSamples
+		u.sampleInterval = 1 + (t.holds.count+t.sessions.queued+live+ended)/maxSamples
 	} else if u.lock != nil {
 		startName = u.lock.name
 	}
-	for l := range t.catalog.allFrom(startName) {
+	for l := range t.locks.catalog.allFrom(startName) {
 		if l != u.lock {
 			u.lock = l
 			u.token = 0
@@ -69,7 +69,7 @@ func (u *Usage) Read(t *Table, records int) (more bool) {
 			return true
 		}
 	}
-	for index, s := range t.sessionsByIndex.allAfter(u.sessionIndex) {
+	for index, s := range t.sessions.byIndex.allAfter(u.sessionIndex) {
 		records--
 		if records < 0 {
 			return true

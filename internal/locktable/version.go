@@ -168,7 +168,7 @@ func (t *Table) rejectsCountAboveSize() bool { return t.version >= VersionServic
 // outcome Embargo.
 func (t *Table) reportsEmbargoToWaiters() bool { return t.version >= VersionServices }
 
-// findsHoldsByToken reports whether Cancel and deadlock detection use Table.sessionHolds, instead
+// findsHoldsByToken reports whether Cancel and deadlock detection use holdIndex.ofSessions, instead
 // of searching the newest holds of the session.
 func (t *Table) findsHoldsByToken() bool { return t.version >= VersionServices }
 

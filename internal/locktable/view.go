@@ -132,7 +132,7 @@ func (t *Table) LiveSessionsAfter(index uint64) iter.Seq[session.Params] {
 		if index == math.MaxUint64 {
 			return
 		}
-		for s := t.sessionsByIndex.atOrAfter(index + 1); s != nil; s = t.sessionsByIndex.after(s.session.Ref().Index) {
+		for s := t.sessions.byIndex.atOrAfter(index + 1); s != nil; s = t.sessions.byIndex.after(s.session.Ref().Index) {
 			if s.session.Alive() && !yield(s.session.Params()) {
 				return
 			}
@@ -206,17 +206,17 @@ func (t *Table) IsDuplicate(cmd Command) bool {
 // records.
 func (t *Table) Len() (locks, live, ended int) {
 	live, ended = t.sessions.Len()
-	return len(t.locks), live, ended
+	return len(t.locks.byName), live, ended
 }
 
 // Totals returns the numbers of holds and of queued waiters. Those of ended sessions count until
 // their records are removed, and an ended hold counts until its lock-delay has passed.
-func (t *Table) Totals() (holds, waits int) { return t.holds, t.waiters }
+func (t *Table) Totals() (holds, waits int) { return t.holds.count, t.sessions.queued }
 
 // CheckToken reports whether a fencing token is valid for the named lock. The token of a retained
 // hold is not, because its holder has stopped.
 func (t *Table) CheckToken(name string, token uint64) Check {
-	l := t.locks[name]
+	l := t.locks.byName[name]
 	if l == nil {
 		return Check{Validity: Free}
 	}
@@ -237,7 +237,7 @@ func (t *Table) CheckToken(name string, token uint64) Check {
 // Lock returns a view of the named lock with up to limit holders and up to limit waiters. If the
 // lock does not exist, ok is false.
 func (t *Table) Lock(name string, limit int) (v View, ok bool) {
-	l := t.locks[name]
+	l := t.locks.byName[name]
 	if l == nil || !t.inUse(l) {
 		return View{}, false
 	}
@@ -352,7 +352,7 @@ func waiterView(w *waiter) Waiter {
 }
 
 // Names returns the sorted names of all locks with the given prefix.
-func (t *Table) Names(prefix string) []string { return t.NamesAfter(prefix, "", len(t.locks)) }
+func (t *Table) Names(prefix string) []string { return t.NamesAfter(prefix, "", len(t.locks.byName)) }
 
 // NamesAfter returns up to limit lock names with the given prefix, in sorted order, starting with
 // the first name that is greater than after. It examines only the locks that it returns and locks

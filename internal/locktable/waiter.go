@@ -38,11 +38,10 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*loc
 		}
 	}
 	r.Ahead = t.waitersAhead(w)
-	t.children.add(a.Parent, vertex{waiter: w})
+	t.holds.children.add(a.Parent, vertex{waiter: w})
 	c.Held.linkWaiter(w)
-	c.Held.queued++
+	t.sessions.addQueued(c, 1)
 	t.addSessionUsage(c, 0, 1)
-	t.waiters++
 	t.setWaiterDeadline(w)
 	t.touch(w)
 	t.out.emitWaitEvent(WaitStarted, w, 0, t.now)
@@ -90,10 +89,9 @@ func (t *Table) withdrawWaiter(w *waiter) {
 
 func (t *Table) removeFromQueues(w *waiter) {
 	t.cancelDeadline(&w.deadline)
-	t.waiters--
-	w.session.Held.queued--
+	t.sessions.addQueued(w.session, -1)
 	t.addSessionUsage(w.session, 0, -1)
-	t.children.remove(w.extras().parent, vertex{waiter: w})
+	t.holds.children.remove(w.extras().parent, vertex{waiter: w})
 	for _, l := range w.locks {
 		l.expanded.dequeue(w)
 	}
