@@ -37,7 +37,7 @@ func (c *Core) campaign(cause Cause) {
 		r.requestVotes(c, c.hardState.Term+1, c.send)
 	} else {
 		c.setHardState(HardState{c.hardState.Term + 1, c.opt.ID})
-		r.voteSeq = c.nextSeq()
+		r.voteSeq = c.writes.nextSeq()
 		c.become(r)
 		r.requestVotes(c, c.hardState.Term, c.sendAfterWrite)
 	}
@@ -65,7 +65,7 @@ func (r *candidate) requestVotes(c *Core, term Term, send func(Message)) {
 // tallyVotes ends the current phase if it has been won or lost. In a real election, this node's
 // vote counts only once it is durable.
 func (r *candidate) tallyVotes(c *Core) {
-	ownVoteCounts := r.isPreVote || c.durableSeq >= r.voteSeq
+	ownVoteCounts := r.isPreVote || c.writes.durableSeq >= r.voteSeq
 	isGranted := func(id PeerID) bool { return slices.Contains(r.grantedBy, id) || (ownVoteCounts && id == c.opt.ID) }
 	notRejected := func(id PeerID) bool { return !slices.Contains(r.rejectedBy, id) }
 	switch {
@@ -90,7 +90,7 @@ func (r *candidate) startElection(c *Core) {
 	c.lastRound++
 	next := &candidate{cause: r.cause, round: c.lastRound, expiresAt: r.expiresAt}
 	c.setHardState(HardState{c.hardState.Term + 1, c.opt.ID})
-	next.voteSeq = c.nextSeq()
+	next.voteSeq = c.writes.nextSeq()
 	c.become(next)
 	next.requestVotes(c, c.hardState.Term, c.sendAfterWrite)
 	next.tallyVotes(c)
@@ -133,7 +133,7 @@ func (r *candidate) wake(c *Core) {
 	if c.now < r.expiresAt {
 		return
 	}
-	if !r.isPreVote && c.isSavingHardState() {
+	if !r.isPreVote && c.writes.isSavingHardState() {
 		r.expiresAt = c.now + c.opt.Heartbeat // the vote requests have not been sent yet
 		return
 	}

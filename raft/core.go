@@ -18,34 +18,21 @@ const never = time.Duration(math.MaxInt64)
 // input arrived. The caller must deliver all pending messages before it calls Wake. A node that was
 // paused then processes the leader's heartbeats before it acts on an expired timeout.
 type Core struct {
-	opt            Options
-	now            time.Duration
-	hardState      HardState
-	hardStateDirty bool // the next Write must include hardState
-	// rewriteHardState makes the next Write include hardState even if it is unchanged.
-	rewriteHardState bool
-	// hardStateSeq is the sequence number of the last Write that changed hardState.
-	hardStateSeq uint64
-	persistedAt  time.Duration // time of the last call to Persisted
-	// wasStalled reports that the last completed write with data took Options.DiskStall or longer.
-	wasStalled bool
-	log        raftLog
-	commit     Index
-	role       role
+	opt       Options
+	now       time.Duration
+	hardState HardState
+	writes    writeTracker
+	log       raftLog
+	commit    Index
+	role      role
 	// configs holds the configurations in log order. The first one is committed or was in effect at
 	// the log's base, and the last one is in effect now. Truncating the log removes configurations
 	// from the end.
 	configs []Config
 	// stateLost reports that the state machine has lost its state and is waiting for a snapshot.
 	stateLost   bool
-	wantsCommit bool          // see SetWantsCommit
-	lastContact time.Duration // time of the last message from a leader
-	contactTerm Term          // term of that message
-	hints       hintBudget
-	leaderPause leaderPause
-	// unstableUntil is the time until which the leader counts as unstable, because it is new or one
-	// of its heartbeats was late; see isLeaderStable.
-	unstableUntil time.Duration
+	wantsCommit bool // see SetWantsCommit
+	monitor     leaderMonitor
 	// blockedSince is the start of the oldest unfinished work other than log writes, or never. The
 	// Engine sets it.
 	blockedSince time.Duration
@@ -54,8 +41,6 @@ type Core struct {
 	// ledUntil is the last time at which this node was the leader.
 	ledUntil   time.Duration
 	elections  Elections
-	writeSeq   uint64 // sequence number of the last Write issued
-	durableSeq uint64 // sequence number of the last durable Write
 	lastRound  uint64 // counter that numbers campaigns, heartbeats and read requests
 	rng        uint64
 	entryArena []byte // shared buffer for new entries; see allocEntry
@@ -168,13 +153,13 @@ func (c *Core) Deadline() time.Duration { return c.role.deadline(c) }
 // Persisted reports that all writes up to and including sequence number seq are durable.
 func (c *Core) Persisted(now time.Duration, seq uint64) {
 	c.advanceClock(now)
-	if c.durableSeq < c.hardStateSeq && seq >= c.hardStateSeq {
+	if c.writes.savesHardState(seq) {
 		c.extendElection(c.writeAge())
 	}
 	if c.log.hasDataUpTo(seq) {
-		c.wasStalled = c.diskStalled()
+		c.writes.wasStalled = c.diskStalled()
 	}
-	c.durableSeq, c.persistedAt = max(c.durableSeq, seq), c.now
+	c.writes.confirm(c.now, seq)
 	c.log.confirm(seq)
 	c.log.evict(c.opt.CacheBytes, c.opt.CacheEntries)
 	switch r := c.role.(type) {
@@ -205,8 +190,8 @@ func (c *Core) Suspect(now time.Duration, peer PeerID, cause Cause) {
 	case !ok || f.leader != peer || c.opt.IgnoreHints:
 	case cause == CauseConnectionLost:
 		f.suspect(c, cause, c.opt.disconnectGrace())
-	case c.now >= c.lastContact+c.opt.heartbeatTimeout():
-		f.suspect(c, cause, c.missedHeartbeatsGrace())
+	case c.now >= c.monitor.lastContact+c.opt.heartbeatTimeout():
+		f.suspect(c, cause, c.monitor.missedHeartbeatsGrace(&c.opt, c.now, c.hardState.Term))
 	}
 }
 
@@ -289,7 +274,7 @@ func (c *Core) become(r role) {
 
 func (c *Core) setHardState(h HardState) {
 	c.hardState = h
-	c.hardStateDirty = true
+	c.writes.hardStateDirty = true
 }
 
 // hasLiveLeader reports whether this node is the leader, or follows one and has no evidence that it
@@ -319,7 +304,7 @@ func (c *Core) countEarlyVote() {
 }
 
 // leaderTimedOut reports whether the election timeout has passed since the last leader contact.
-func (c *Core) leaderTimedOut() bool { return c.now >= c.lastContact+c.opt.ElectionTimeout }
+func (c *Core) leaderTimedOut() bool { return c.now >= c.monitor.lastContact+c.opt.ElectionTimeout }
 
 // effectiveCause returns the cause under which a campaign or vote is counted. Once the election
 // timeout has expired, the node would act even without a hint, so the cause is then CauseTimeout.
@@ -341,7 +326,7 @@ func (c *Core) handleVote(m Message, v Vote) {
 			Round:   v.Round,
 			Granted: m.Term > c.hardState.Term && upToDate && !c.hasLiveLeader(),
 		}
-		if reply.Granted && (c.isSavingHardState() || c.diskStalled()) {
+		if reply.Granted && (c.writes.isSavingHardState() || c.diskStalled()) {
 			// A real vote would have to wait for the disk. Another term would only cancel the
 			// election that is in progress, and so could a rejection.
 			return

@@ -23,18 +23,10 @@ func (c *Core) writeAge() time.Duration {
 
 // syncAge is like writeAge, but excludes the time that the write has waited for earlier writes. It
 // therefore does not depend on the load.
-func (c *Core) syncAge() time.Duration { return min(c.writeAge(), c.now-c.persistedAt) }
+func (c *Core) syncAge() time.Duration { return min(c.writeAge(), c.now-c.writes.persistedAt) }
 
 // diskStalled reports whether a write has been in progress for at least Options.DiskStall.
 func (c *Core) diskStalled() bool { return c.syncAge() >= c.opt.DiskStall }
-
-// retestDisk writes to an idle disk whose last write stalled, because only a write can show that
-// the disk has recovered.
-func (c *Core) retestDisk() {
-	if c.wasStalled && c.durableSeq == c.writeSeq && c.now >= c.persistedAt+c.opt.DiskStall {
-		c.rewriteHardState = true
-	}
-}
 
 // stallAge returns the time for which this node has been waiting for its disk or its state machine.
 func (c *Core) stallAge() time.Duration {
@@ -50,7 +42,7 @@ func (c *Core) isStalled() bool { return c.stallAge() >= c.opt.DiskStall }
 // defersCampaign reports whether this node leaves the election to the others because it is stalled.
 // If it can still write, it campaigns eventually, because no other log may be up to date.
 func (c *Core) defersCampaign() bool {
-	leaderSeenAt := max(c.lastContact, c.ledUntil)
+	leaderSeenAt := max(c.monitor.lastContact, c.ledUntil)
 	return c.diskStalled() || (c.isStalled() && c.now < leaderSeenAt+deferCampaignTimeouts*c.opt.ElectionTimeout)
 }
 
@@ -65,10 +57,6 @@ func (l *leader) diskStall(c *Core, p *progress) time.Duration {
 	}
 	return reportedStall(p.lastContact - p.awaitedSince)
 }
-
-// isSavingHardState reports whether the term or the vote is not durable yet. A campaign would then
-// only queue another write, and cancel an election that is waiting for this one.
-func (c *Core) isSavingHardState() bool { return c.durableSeq < c.hardStateSeq }
 
 // extendElection postpones the next campaign after a term or vote took the given time to become
 // durable. The other voters' disks are probably as slow, and a voter's write may have to wait for

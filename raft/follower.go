@@ -20,22 +20,6 @@ type follower struct {
 	written map[PeerID]uint64
 }
 
-// hintBudget limits the number of hints that a node acts on for one leader. A node that often gets
-// false hints falls back to the election timeout.
-type hintBudget struct {
-	term        Term
-	windowStart time.Duration
-	used        int
-}
-
-// leaderPause records the longest time without messages after which the leader of a term turned out
-// to be alive.
-type leaderPause struct {
-	term      Term
-	duration  time.Duration
-	expiresAt time.Duration
-}
-
 func (f *follower) step(c *Core, m Message) {
 	switch b := m.Body.(type) {
 	case Append:
@@ -74,12 +58,7 @@ func (f *follower) recordContact(c *Core, from PeerID) bool {
 			ErrInconsistent, f.leader, from, c.hardState.Term))
 		return false
 	}
-	if f.suspectsLeader() && c.contactTerm == c.hardState.Term {
-		c.recordPause()
-	}
-	c.recordContactGap()
-	c.lastContact = c.now
-	c.contactTerm = c.hardState.Term
+	c.monitor.recordContact(&c.opt, c.now, c.hardState.Term, f.suspectsLeader())
 	f.cause = CauseTimeout
 	f.electionDeferred = false
 	f.electAt = c.now + c.randomizedTimeout()
@@ -147,7 +126,7 @@ func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 		return
 	}
 	c.commitTo(h.Commit)
-	c.retestDisk()
+	c.writes.retestDisk(&c.opt, c.now)
 	if h.Round > 0 {
 		c.replyNow(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost, WantsCommit: c.wantsCommit})
 	}
@@ -182,7 +161,7 @@ func (f *follower) handleInstall(c *Core, m Message, i Install) {
 // time to send a message and thereby cancel it. Each follower adds a delay that grows with its
 // rank, so that the followers do not campaign simultaneously.
 func (f *follower) suspect(c *Core, cause Cause, grace time.Duration) {
-	if f.suspectsLeader() || !c.spendHint() {
+	if f.suspectsLeader() || !c.monitor.spendHint(&c.opt, c.now, c.hardState.Term) {
 		return
 	}
 	f.cause = cause
@@ -196,7 +175,7 @@ func (f *follower) suspectsLeader() bool { return f.cause.IsHint() }
 // lost connection is always strong enough. Any other hint counts only once the time without contact
 // reaches pauseFactor times the leader's longest recent pause.
 func (f *follower) distrustsLeader(c *Core) bool {
-	return f.suspectsLeader() && (f.cause == CauseConnectionLost || c.now >= c.lastContact+pauseFactor*c.recentPause())
+	return f.suspectsLeader() && (f.cause == CauseConnectionLost || c.monitor.exceedsPauses(c.now, c.hardState.Term))
 }
 
 // checkHeartbeats suspects the leader if no message from it has arrived within the heartbeat
@@ -213,7 +192,7 @@ func (f *follower) checkHeartbeats(c *Core) {
 	case c.now > suspectAt+c.opt.Heartbeat:
 		f.skipHeartbeatCheckUntil = c.now + c.opt.Heartbeat
 	default:
-		f.suspect(c, CauseMissedHeartbeats, c.missedHeartbeatsGrace())
+		f.suspect(c, CauseMissedHeartbeats, c.monitor.missedHeartbeatsGrace(&c.opt, c.now, c.hardState.Term))
 	}
 }
 
@@ -225,10 +204,7 @@ func (f *follower) isMonitoringHeartbeats(c *Core) bool {
 // heartbeatDeadline returns the time at which to suspect the leader unless a message from it
 // arrives.
 func (f *follower) heartbeatDeadline(c *Core) time.Duration {
-	if c.isLeaderStable() {
-		return max(c.lastContact+stableMissedHeartbeats*c.opt.Heartbeat, f.skipHeartbeatCheckUntil)
-	}
-	return max(c.lastContact+c.opt.heartbeatTimeout(), f.skipHeartbeatCheckUntil)
+	return max(c.monitor.heartbeatDeadline(&c.opt, c.now, c.hardState.Term), f.skipHeartbeatCheckUntil)
 }
 
 // rank returns this node's position, in ID order, among the voters other than the leader.
@@ -240,66 +216,6 @@ func (f *follower) rank(c *Core) int {
 		}
 	}
 	return rank
-}
-
-// spendHint charges one hint to the budget. It returns false if the budget is exhausted.
-func (c *Core) spendHint() bool {
-	if c.hints.term != c.hardState.Term || c.now >= c.hints.windowStart+hintWindowTimeouts*c.opt.ElectionTimeout {
-		c.hints = hintBudget{term: c.hardState.Term, windowStart: c.now}
-	}
-	if c.hints.used == maxHintsPerWindow {
-		return false
-	}
-	c.hints.used++
-	return true
-}
-
-// recordContactGap temporarily marks the leader as unstable if it is a new leader or if its latest
-// message arrived late; see isLeaderStable.
-func (c *Core) recordContactGap() {
-	switch {
-	case c.contactTerm != c.hardState.Term:
-		c.unstableUntil = max(c.unstableUntil, c.now+time.Duration(stableAfterTimeouts*float64(c.opt.ElectionTimeout)))
-	case c.now > c.lastContact+c.opt.disconnectGrace():
-		c.unstableUntil = c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout
-	}
-}
-
-// isLeaderStable reports whether the leader's heartbeats have been regular for a while. A stable
-// leader is suspected after fewer missed heartbeats.
-func (c *Core) isLeaderStable() bool {
-	return c.contactTerm == c.hardState.Term && c.now >= c.unstableUntil
-}
-
-// recordPause records the length of a pause from which the leader has just resumed.
-func (c *Core) recordPause() {
-	gap := c.now - c.lastContact
-	if gap < c.opt.heartbeatTimeout() {
-		return // the hint was not caused by missed heartbeats
-	}
-	c.leaderPause = leaderPause{
-		c.hardState.Term,
-		max(gap, c.recentPause()),
-		c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout,
-	}
-}
-
-// recentPause returns the longest recent pause from which the current leader resumed, or zero.
-func (c *Core) recentPause() time.Duration {
-	if c.leaderPause.term != c.hardState.Term || c.now >= c.leaderPause.expiresAt {
-		return 0
-	}
-	return c.leaderPause.duration
-}
-
-// missedHeartbeatsGrace returns the delay between the heartbeat timeout and the election. The delay
-// is longer for a leader that has paused recently, because its next pause may be longer. On a host
-// that occasionally pauses its processes, a leader change costs more than waiting for the leader.
-func (c *Core) missedHeartbeatsGrace() time.Duration {
-	if c.isLeaderStable() {
-		return c.opt.heartbeats(stableGraceHeartbeats)
-	}
-	return max(missedGraceHeartbeats*c.opt.Heartbeat, pauseFactor*c.recentPause()-c.opt.heartbeatTimeout())
 }
 
 // wake retries reads and campaigns if the election timer has expired. A node that wakes up late
@@ -319,7 +235,7 @@ func (f *follower) wake(c *Core) {
 		f.electAt = c.now + c.opt.Heartbeat
 		return
 	}
-	if !c.canCampaign() || c.defersCampaign() || c.isSavingHardState() {
+	if !c.canCampaign() || c.defersCampaign() || c.writes.isSavingHardState() {
 		// This node cannot campaign. Forget the leader anyway, so that reads are no longer sent to
 		// a node that has failed.
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})

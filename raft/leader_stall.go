@@ -59,7 +59,7 @@ func (l *leader) checkStall(c *Core) {
 		l.stall.surveyAt = c.now + c.opt.surveyInterval()
 		c.sendToVoters(Survey{SurveyStart, uint64(c.now)}, PeerID{})
 	}
-	c.retestDisk()
+	c.writes.retestDisk(&c.opt, c.now)
 }
 
 func (l *leader) handleSurvey(c *Core, from PeerID, s Survey) {

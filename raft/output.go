@@ -57,19 +57,11 @@ type SnapshotRequest struct {
 func (c *Core) Output() Output {
 	c.role.flush(c)
 	out := &c.out
-	switch writePending := c.durableSeq < c.writeSeq; {
-	case c.hardStateDirty || c.rewriteHardState || c.log.hasPendingWrite() || out.Install.Index > 0 ||
+	switch writePending := c.writes.isPending(); {
+	case c.writes.needsHardState() || c.log.hasPendingWrite() || out.Install.Index > 0 ||
 		(len(out.sendAfterWrite) > 0 && writePending && !c.diskStalled()):
-		c.writeSeq++
-		w := Write{Seq: c.writeSeq, Then: out.sendAfterWrite}
-		if c.hardStateDirty {
-			w.Hard = c.hardState
-			c.hardStateDirty = false
-			c.hardStateSeq = c.writeSeq
-		}
-		if c.rewriteHardState {
-			w.Hard, c.rewriteHardState = c.hardState, false
-		}
+		w := c.writes.issue(c.hardState)
+		w.Then = out.sendAfterWrite
 		if c.log.pendingReset {
 			w.Reset = SnapshotMeta{Position: c.log.base, Config: c.configs[0]}
 		}
@@ -87,9 +79,6 @@ func (c *Core) Output() Output {
 	c.out = Output{}
 	return result
 }
-
-// nextSeq returns the sequence number of the next Write.
-func (c *Core) nextSeq() uint64 { return c.writeSeq + 1 }
 
 // Role is the Raft role of a node.
 type Role uint8
@@ -179,7 +168,7 @@ func (c *Core) Status() Status {
 		Elections: c.elections,
 		DiskStall: reportedStall(c.writeAge()),
 	}
-	s.DiskTooSlow = c.wasStalled || c.diskStalled()
+	s.DiskTooSlow = c.writes.wasStalled || c.diskStalled()
 	s.Role, s.Leader = c.roleAndLeader()
 	if l, ok := c.role.(*leader); ok {
 		s.Ready = c.commit >= l.noopIndex

@@ -23,7 +23,7 @@ func (c *Core) testDisk(m Message, s Survey) {
 	if c.diskStalled() {
 		return
 	}
-	c.rewriteHardState = true
+	c.writes.rewriteHardState = true
 	c.sendAfterWrite(Message{To: m.From, Term: m.Term, Body: Survey{SurveyWritten, s.Stamp}})
 }
 
