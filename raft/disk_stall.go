@@ -52,10 +52,10 @@ func (l *leader) diskStall(c *Core, p *progress) time.Duration {
 	switch {
 	case p == l.self:
 		return reportedStall(c.writeAge())
-	case !p.awaitsReply || p.state == stateInstalling || c.now >= p.lastContact+c.opt.ElectionTimeout:
+	case !p.replyWait.isActive || p.state == stateInstalling || c.now >= p.lastContact+c.opt.ElectionTimeout:
 		return 0
 	}
-	return reportedStall(p.lastContact - p.awaitedSince)
+	return reportedStall(p.lastContact - p.replyWait.since)
 }
 
 // extendElection postpones the next campaign after a term or vote took the given time to become

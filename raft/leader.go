@@ -113,21 +113,21 @@ func (l *leader) step(c *Core, m Message) {
 		return
 	}
 	if c.now > p.lastContact+c.opt.heartbeatTimeout() {
-		p.awaitedSince = c.now
+		p.replyWait.recordGap(c.now)
 	}
 	p.lastContact = c.now
 	switch b := m.Body.(type) {
 	case AppendReply:
 		if b.Session == p.session { // ignore replies from other replication sessions
 			l.handleAppendReply(c, p, b)
-			p.awaitsReply, p.awaitedSince = len(p.window.appends) > 0, c.now
+			p.replyWait.recordReply(c.now, len(p.window.appends) > 0)
 		}
 	case HeartbeatReply:
 		if b.Round > p.stateLostRound { // an older reply may predate a snapshot
 			p.updateHasState(!b.Stateless, b.Round)
 		}
 		p.ackedRound, p.wantsCommit = max(p.ackedRound, min(b.Round, l.round)), b.WantsCommit
-		p.stopTiming(b.Round, c.now)
+		p.roundTrip.stop(b.Round, c.now)
 		l.reads.advance(c, l)
 		l.retryStalled(c, p)
 		l.maybeTransfer(c)
@@ -284,7 +284,7 @@ func (l *leader) broadcastHeartbeat(c *Core, includeLearners bool) {
 	}
 	for _, p := range l.peers {
 		if p != l.self && (p.isVoter || includeLearners) {
-			p.startTiming(l.round, c.now)
+			p.roundTrip.start(l.round, c.now)
 			l.sendHeartbeat(c, p, l.round)
 		}
 	}

@@ -20,12 +20,8 @@ type Engine struct {
 	softState SoftState
 
 	// Disk worker state.
-	writeQueue     []Write
-	activeWrites   []Write // writes that the disk worker is performing
-	deferredWrites []Write // writes that must wait for a snapshot installation
-	diskBusy       bool
-	writeErr       error         // ErrDiskFull or ErrResourceExhausted if the last write was rejected
-	retryAt        time.Duration // time at which to retry the rejected write
+	writes   writeQueue
+	diskBusy bool
 
 	// Apply worker state.
 	applied   Index
@@ -150,8 +146,8 @@ func (e *Engine) Wake(now time.Duration) { e.core.Wake(now) }
 // Deadline returns the time at which Wake must be called next.
 func (e *Engine) Deadline() time.Duration {
 	d := e.core.Deadline()
-	if e.writeErr != nil && !e.diskBusy {
-		d = min(d, e.retryAt)
+	if e.writes.err != nil && !e.diskBusy {
+		d = min(d, e.writes.retryAt)
 	}
 	if e.applyDelayed {
 		d = min(d, e.caughtUpAt+e.applyDelay)
@@ -199,7 +195,7 @@ func (e *Engine) OfferSnapshot(now time.Duration, header SnapshotHeader, staged 
 	})
 	e.collectOutput(now)
 	// The Core defers writes only if it accepts the snapshot, so discard the snapshot otherwise.
-	if e.install != nil && e.deferredWrites == nil {
+	if e.install != nil && !e.writes.awaitsInstall() {
 		e.work.Discard = append(e.work.Discard, staged)
 		e.install = nil
 	}
@@ -210,17 +206,12 @@ func (e *Engine) OfferSnapshot(now time.Duration, header SnapshotHeader, staged 
 // are unknown after a failed sync (Rebello et al., "Can Applications Recover from fsync Failures?",
 // 2020).
 func (e *Engine) WriteDone(now time.Duration, err error) {
-	const retryDelay = 100 * time.Millisecond
 	e.diskBusy = false
 	switch {
 	case err == nil:
-		e.writeErr = nil
-		e.core.Persisted(now, e.activeWrites[len(e.activeWrites)-1].Seq)
-		e.activeWrites = nil
+		e.core.Persisted(now, e.writes.complete())
 	case retryableCause(err) != nil:
-		e.writeErr, e.retryAt = retryableCause(err), now+retryDelay
-		e.writeQueue = append(e.activeWrites, e.writeQueue...)
-		e.activeWrites = nil
+		e.writes.retry(now, retryableCause(err))
 	default:
 		e.fail(fmt.Errorf("raft: write log: %w", err))
 	}
@@ -263,8 +254,8 @@ func (e *Engine) InstallDone(err error) {
 		return
 	}
 	e.applied = max(e.applied, e.install.meta.Index)
-	e.writeQueue = append(e.writeQueue, e.deferredWrites...)
-	e.install, e.deferredWrites = nil, nil
+	e.writes.releaseDeferred()
+	e.install = nil
 	e.work.Done = e.waiters.failUpTo(e.applied, e.work.Done)
 	e.work.Done = e.reads.completeApplied(e.applied, e.work.Done)
 }
@@ -333,12 +324,7 @@ func (e *Engine) collectOutput(now time.Duration) {
 	e.work.Send = appendOrTake(e.work.Send, out.Send)
 	e.work.Fetches = append(e.work.Fetches, out.Fetches...)
 	e.work.Snapshots = append(e.work.Snapshots, out.Snapshots...)
-	switch {
-	case out.Install.Index > 0 || e.deferredWrites != nil:
-		e.deferredWrites = append(e.deferredWrites, out.Writes...)
-	default:
-		e.writeQueue = appendOrTake(e.writeQueue, out.Writes)
-	}
+	e.writes.add(out.Writes, out.Install.Index > 0)
 	e.work.Done = e.reads.handleResults(out.Reads, e.applied, e.work.Done)
 	if e.applyErr != nil {
 		e.work.Done = e.reads.failUnapplied(e.applyErr, e.work.Done)
@@ -378,12 +364,11 @@ func (e *Engine) scheduleDisk(now time.Duration) {
 		return
 	}
 	e.maybeCompact()
-	if e.diskBusy || len(e.writeQueue) == 0 || (e.writeErr != nil && now < e.retryAt) {
+	if e.diskBusy || !e.writes.isReady(now) {
 		return
 	}
-	e.activeWrites, e.writeQueue = e.writeQueue, nil
-	e.work.Write, e.diskBusy = e.activeWrites, true
-	e.work.Idle = !slices.ContainsFunc(e.activeWrites, func(w Write) bool { return !w.Empty() })
+	e.work.Write, e.diskBusy = e.writes.start(), true
+	e.work.Idle = !slices.ContainsFunc(e.work.Write, func(w Write) bool { return !w.Empty() })
 }
 
 // maybeCompact schedules a compaction if it would discard enough of the log.
@@ -392,7 +377,7 @@ func (e *Engine) maybeCompact() {
 		return
 	}
 	minEntries := e.retention.minCompactionEntries()
-	if e.writeErr != nil {
+	if e.writes.err != nil {
 		minEntries = 1 // any freed space may let the rejected writes succeed
 	}
 	if i := e.retention.nextCompaction(e.core, minEntries); i > 0 {
@@ -410,7 +395,7 @@ func (e *Engine) scheduleApply(now time.Duration) {
 	}
 	e.blockers.applyStartedAt = now
 	if e.install != nil {
-		if e.deferredWrites != nil {
+		if e.writes.awaitsInstall() {
 			e.work.Install = e.install.staged
 			e.install.staged = nil
 			e.applyBusy = true

@@ -30,8 +30,8 @@ func (e *Engine) Propose(now time.Duration, r *Request) {
 	switch {
 	case e.applyErr != nil:
 		r.Err = e.applyErr
-	case e.writeErr != nil:
-		r.Err = e.writeErr
+	case e.writes.err != nil:
+		r.Err = e.writes.err
 	default:
 		r.At, r.Err = e.core.Propose(now, r.Proposal)
 	}

@@ -176,7 +176,7 @@ func (c *Core) Status() Status {
 		for _, p := range l.peers {
 			s.Peers = append(s.Peers, PeerStatus{
 				ID: p.id, Match: p.match, Next: p.next, State: p.state.String(), Heard: p.lastContact,
-				RoundTrip: p.roundTrip, DiskStall: l.diskStall(c, p),
+				RoundTrip: p.roundTrip.last, DiskStall: l.diskStall(c, p),
 			})
 		}
 	}

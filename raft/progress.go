@@ -22,16 +22,8 @@ type progress struct {
 	ackedRound   uint64 // latest heartbeat round that the peer acknowledged
 	sentCommit   Index  // last commit index sent to the peer
 	wantsCommit  bool   // the peer has requested the commit index at once
-
-	// roundTrip is the time that the peer took to acknowledge a recent heartbeat round. timedRound
-	// is the round that is being measured, or zero, and timedAt is its start.
-	roundTrip, timedAt time.Duration
-	timedRound         uint64
-
-	// awaitsReply reports that an Append is unanswered. awaitedSince is the start of that wait.
-	// Each reply to an Append restarts the wait, and so does a gap in the peer's heartbeat replies.
-	awaitsReply  bool
-	awaitedSince time.Duration
+	roundTrip    roundTripTimer
+	replyWait    replyWait
 
 	probedAt time.Duration // time at which the last probe was sent
 	// stateLost reports that the peer's state machine has lost its state and needs a snapshot.
@@ -95,23 +87,6 @@ func (p *progress) updateMatch(i Index) {
 	p.window.freeUpTo(p.match)
 }
 
-// startTiming starts to measure the round trip of a heartbeat, unless one is being measured.
-func (p *progress) startTiming(round uint64, now time.Duration) {
-	if p.timedRound == 0 {
-		p.timedRound, p.timedAt = round, now
-	}
-}
-
-// stopTiming handles the reply to a heartbeat. A later round means that the timed one was lost.
-func (p *progress) stopTiming(round uint64, now time.Duration) {
-	if round == p.timedRound {
-		p.roundTrip = now - p.timedAt
-	}
-	if round >= p.timedRound {
-		p.timedRound = 0
-	}
-}
-
 // updateHasState records whether the peer's state machine was intact in the given heartbeat round.
 func (p *progress) updateHasState(hasState bool, round uint64) {
 	if p.stateLost && hasState {
@@ -119,6 +94,53 @@ func (p *progress) updateHasState(hasState bool, round uint64) {
 	}
 	p.stateLost, p.stateLostRound = !hasState, round
 }
+
+// roundTripTimer measures the time that a peer takes to acknowledge a heartbeat, for one round at a
+// time.
+type roundTripTimer struct {
+	last      time.Duration // result for a recent round
+	round     uint64        // the round that is being measured, or zero
+	startedAt time.Duration // start of that round
+}
+
+// start begins to measure the round trip of a heartbeat, unless one is being measured.
+func (t *roundTripTimer) start(round uint64, now time.Duration) {
+	if t.round == 0 {
+		t.round, t.startedAt = round, now
+	}
+}
+
+// stop handles the reply to a heartbeat. A later round means that the timed one was lost.
+func (t *roundTripTimer) stop(round uint64, now time.Duration) {
+	if round == t.round {
+		t.last = now - t.startedAt
+	}
+	if round >= t.round {
+		t.round = 0
+	}
+}
+
+// replyWait measures how long a peer has left an Append unanswered. Each reply to an Append
+// restarts the wait, and so does a gap in the peer's heartbeat replies.
+type replyWait struct {
+	isActive bool          // an Append is unanswered
+	since    time.Duration // start of the wait
+}
+
+// recordAppend starts the wait, unless an earlier Append is unanswered.
+func (w *replyWait) recordAppend(now time.Duration) {
+	if !w.isActive {
+		w.isActive, w.since = true, now
+	}
+}
+
+// recordReply restarts the wait if more Appends are in flight, and otherwise ends it.
+func (w *replyWait) recordReply(now time.Duration, moreInFlight bool) {
+	w.isActive, w.since = moreInFlight, now
+}
+
+// recordGap restarts the wait after a gap in the peer's heartbeat replies.
+func (w *replyWait) recordGap(now time.Duration) { w.since = now }
 
 // inflightWindow limits the number and total size of the unacknowledged Appends to a peer.
 type inflightWindow struct {

@@ -130,9 +130,7 @@ func (l *leader) sendEntries(c *Core, p *progress, prev Position, entries []Entr
 }
 
 func (l *leader) sendAppend(c *Core, p *progress, prev Position, entries []Entry) {
-	if !p.awaitsReply {
-		p.awaitsReply, p.awaitedSince = true, c.now
-	}
+	p.replyWait.recordAppend(c.now)
 	p.sentCommit = max(p.sentCommit, min(c.commit, prev.Index+Index(len(entries))))
 	c.send(Message{To: p.id, Term: c.hardState.Term, Body: Append{
 		Session: p.session, Prev: prev, Entries: entries, Commit: c.commit,
