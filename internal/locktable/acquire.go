@@ -107,7 +107,7 @@ func (t *Table) saveReply(c *clientSession, seq uint64, r Reply) Reply {
 }
 
 func (t *Table) acquire(a *Acquire) Reply {
-	if a.Parent > t.lastToken {
+	if a.Parent > t.issuer.lastToken {
 		// This cluster has not issued the token, so ignore it.
 		a.Parent = 0
 	}
@@ -139,7 +139,7 @@ func (t *Table) acquire(a *Acquire) Reply {
 		return t.saveReply(c, a.Seq, Reply{Code: Skipped})
 	}
 	// A request that cannot wait ignores the retry delay, because its caller has chosen the time.
-	admitted := t.clock >= t.embargoEnd && t.admitsAll(a) && (a.Wait == 0 || t.retryTime(a.Names[0], claim) == 0)
+	admitted := !t.inEmbargo() && t.admitsAll(a) && (a.Wait == 0 || t.retryTime(a.Names[0], claim) == 0)
 	if admitted && t.leaseIDInUse(t.requestedLocks, a.LeaseID) {
 		return t.saveReply(c, a.Seq, Reply{Code: AlreadyHeld})
 	}
@@ -173,8 +173,8 @@ func (t *Table) acquire(a *Acquire) Reply {
 // withEmbargoEnd marks a Queued reply during an embargo, so that a client that gives up does not
 // report the lock as busy. Stored replies do not include the mark.
 func (t *Table) withEmbargoEnd(r Reply) Reply {
-	if r.Code == Queued && t.clock < t.embargoEnd && t.reportsEmbargoToWaiters() {
-		r.Deadline = t.embargoEnd
+	if r.Code == Queued && t.inEmbargo() && t.reportsEmbargoToWaiters() {
+		r.Deadline = t.issuer.embargoEnd
 	}
 	return r
 }
@@ -288,7 +288,7 @@ func (t *Table) inUse(l *lock) bool {
 func (t *Table) checkCanQueue(c *clientSession, a *Acquire, claim *claim) (Reply, bool) {
 	if a.Wait == 0 {
 		r := Reply{Code: Held}
-		if t.clock < t.embargoEnd {
+		if t.inEmbargo() {
 			r.Code = Embargo
 		} else if l := t.requestedLocks[0]; l != nil {
 			r.Code, r.Ahead = t.refusal(l, claim, Held), t.queueLen(l)

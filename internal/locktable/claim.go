@@ -249,7 +249,7 @@ func (t *Table) refusal(l *lock, c *claim, code Code) Code {
 
 // predatesClaims reports whether h was granted before runs had claims.
 func (t *Table) predatesClaims(h *hold) bool {
-	return !t.storesPeriods() || h.token <= t.lastUnclaimedToken
+	return !t.storesPeriods() || h.token <= t.issuer.lastUnclaimedToken
 }
 
 // claimOldRun gives a claim to an ending run that was requested before cluster version 9, so that

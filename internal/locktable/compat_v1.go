@@ -119,7 +119,7 @@ func (t *Table) grantWaitersV1(l *lock) {
 		if !n.admits(l, w.mode, demand{slots: 1}) {
 			return
 		}
-		if t.clock < t.embargoEnd || !t.hasBudget(grantBudget) {
+		if t.inEmbargo() || !t.hasBudget(grantBudget) {
 			t.deferGrants(l, w.pos)
 			return
 		}

@@ -144,7 +144,7 @@ func (t *Table) dropObsoleteWaiter(w *waiter) {
 		t.dropWaiter(w)
 	case w.isSkipped():
 		t.failWaiter(w, Skipped)
-	case t.reportsEmbargoToWaiters() && t.isEmbargoed(w):
+	case t.reportsEmbargoToWaiters() && t.issuer.isEmbargoed(w):
 		t.failWaiter(w, Embargo)
 	default:
 		t.failWaiter(w, t.refusal(w.locks[0], w.extras().claim, TimedOut))
@@ -162,7 +162,7 @@ func (t *Table) cleanUp(l *lock) {
 	case hasDueDeadlines || hasEndedSessions:
 		t.removeObsolete(l)
 	}
-	if s := l.expanded; s != nil && s.deferredKey != 0 && t.clock >= t.embargoEnd && t.hasBudget(cleanupBudget) {
+	if s := l.expanded; s != nil && s.deferredKey != 0 && !t.inEmbargo() && t.hasBudget(cleanupBudget) {
 		t.markForScan(l)
 		t.clearDeferred(l)
 		t.processFreed()

@@ -2,7 +2,6 @@ package locktable
 
 import (
 	"encoding/binary"
-	"slices"
 	"time"
 )
 
@@ -24,33 +23,29 @@ func (c *EndEmbargo) appendTo(b []byte) []byte { return binary.AppendUvarint(b, 
 
 func (c *EndEmbargo) read(r *reader) { c.Term = r.Uint64() }
 
+// inEmbargo reports whether the embargo currently prevents all grants.
+func (t *Table) inEmbargo() bool { return t.clock < t.issuer.embargoEnd }
+
 // EmbargoLeft returns the cluster time that remains until locks are granted, or zero.
-func (t *Table) EmbargoLeft() time.Duration { return max(t.embargoEnd-t.clock, 0) }
+func (t *Table) EmbargoLeft() time.Duration { return max(t.issuer.embargoEnd-t.clock, 0) }
 
 // MayHaveEnded reports whether a valid token belongs to a restored lease whose end the backup may
 // lack. Only a renewal, which is possible after the embargo, shows that its holder still has it.
 func (t *Table) MayHaveEnded(name string, token uint64) bool {
 	h := t.locks.byName[name].holder(token)
 	switch x := h.extras(); {
-	case !t.isRestored(h):
+	case !t.issuer.isRestored(h):
 		return false
 	case t.EmbargoLeft() > 0 || x.isKey:
 		return true
 	case h.mode != Exclusive && len(x.otherLocks) > 0:
 		return false // clients check such a token before they renew it, to learn its floor
 	default:
-		return x.expiresAt-x.ttl <= t.incarnationEnd.Clock
+		return x.expiresAt-x.ttl <= t.issuer.incarnationEnd.Clock
 	}
 }
 
 func (t *Table) endEmbargo() Reply {
-	t.embargoEnd = min(t.embargoEnd, t.clock)
+	t.issuer.endEmbargo(t.clock)
 	return t.tick()
-}
-
-// isEmbargoed reports whether the embargo has kept a waiter from its locks until its timeout. That
-// includes a timeout just after the embargo, before a Tick has granted a lock that has no holder.
-func (t *Table) isEmbargoed(w *waiter) bool {
-	awaitsTick := func(l *lock) bool { return l.expanded.deferredKey != 0 && l.expanded.holders.len() == 0 }
-	return w.timeoutAt < t.embargoEnd || (w.since < t.embargoEnd && slices.ContainsFunc(w.locks, awaitsTick))
 }

@@ -35,8 +35,8 @@ func (t *Table) Explain(a *Acquire) Explanation {
 	l := t.locks.byName[a.Names[0]]
 	pos := makePosition(a.Priority, t.entry.index+1)
 	switch {
-	case t.clock < t.embargoEnd:
-		return Explanation{Obstacle: Embargoed, Until: t.embargoEnd}
+	case t.inEmbargo():
+		return Explanation{Obstacle: Embargoed, Until: t.issuer.embargoEnd}
 	case l == nil || !t.inUse(l):
 		return Explanation{Obstacle: NoObstacle}
 	case !t.matchesKind(l, a):

@@ -12,7 +12,7 @@ func (t *Table) AddLeaseCount(ref session.Ref, n int) { t.sessions.Find(ref).Hel
 // locks admit it, but none of them has a deferred scan that includes it. It returns nil if there is
 // no such waiter.
 func (t *Table) StrandedWaiter() *Waiter {
-	if t.clock < t.embargoEnd || t.hasObsoleteRecordsV1() {
+	if t.inEmbargo() || t.hasObsoleteRecordsV1() {
 		return nil
 	}
 	for _, l := range t.locks.byName {

@@ -250,7 +250,7 @@ func (t *Table) grantWaiters(l *lock, startPos position) {
 	if next == nil || !s.admits(next) {
 		return
 	}
-	if t.clock < t.embargoEnd || !t.hasBudget(grantBudget) {
+	if t.inEmbargo() || !t.hasBudget(grantBudget) {
 		t.deferGrants(l, next.pos)
 		return
 	}

@@ -24,7 +24,7 @@ func (t *Table) getOrCreateLock(name string, limit uint32) *lock {
 func (t *Table) ensureExpanded(l *lock) *expandedState {
 	if l.expanded == nil {
 		sole := l.soleHold
-		l.ensureExpanded(t.lastToken)
+		l.ensureExpanded(t.issuer.lastToken)
 		t.touch(l.expanded)
 		if sole != nil {
 			t.changes.updateMemory(sole)
@@ -59,10 +59,9 @@ func newHoldExtra(
 
 // grant creates a hold on the given locks. The caller must have checked that all of them admit it.
 func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, x *holdExtra) Reply {
-	t.lastToken++
 	t.holds.count++
 	h := &hold{
-		token:   t.lastToken,
+		token:   t.issuer.nextToken(),
 		index:   t.entry.index,
 		session: c,
 		owner:   owner,

@@ -49,7 +49,7 @@ func (t *Table) changeKeys(c *clientSession, cmd *UpdateKeys, names []string) Re
 	t.markJobs(names, Exclusive, cmd.options(), nil)
 	reply := Reply{Code: OK}
 	if cmd.HasPut() {
-		reply.Token = t.lastToken + 1
+		reply.Token = t.issuer.lastToken + 1
 	}
 	for i, l := range t.requestedLocks {
 		switch u := &cmd.Keys[i]; u.Action {
@@ -83,7 +83,7 @@ func (t *Table) checkKeys(c *clientSession, cmd *UpdateKeys) Code {
 		u := &cmd.Keys[i]
 		switch {
 		case u.Action == KeyCheck:
-		case u.Action == KeyPut && t.clock < t.embargoEnd:
+		case u.Action == KeyPut && t.inEmbargo():
 			return Embargo
 		case !u.InUse:
 			added++
@@ -160,7 +160,7 @@ func (t *Table) checkKeyChange(h *hold, u *KeyUpdate, cmd *UpdateKeys) Code {
 	case u.Action != KeyConfirm && x.excludes(cmd.For):
 		return Held
 	case u.Action == KeyPut && h.details().breakMark != nil,
-		u.Action != KeyDelete && t.restoredKeysAllowOnlyDelete() && t.isRestored(h),
+		u.Action != KeyDelete && t.restoredKeysAllowOnlyDelete() && t.issuer.isRestored(h),
 		(u.Action == KeyRenew || u.Action == KeyExtend) && t.renewalExceedsGrace(h, u.TTL):
 		return BeingBroken
 	case u.Action == KeyRenew && !cmd.isGuarded() && u.Deadline == 0 && addSaturating(t.clock, u.TTL) < x.expiresAt:
@@ -270,10 +270,4 @@ func (x *holdExtra) keyRevision() keyRevision {
 		return keyRevision{}
 	}
 	return *x.revision
-}
-
-// isRestored reports whether h predates a restore or recovery. The lost entries may have ended it
-// and granted a higher token.
-func (t *Table) isRestored(h *hold) bool {
-	return h.index < t.incarnationEnd.Index
 }

@@ -233,7 +233,7 @@ func (t *Table) importSuccess(name string, c *claim) {
 
 // isOldExclusiveJob reports whether the last run of j predates claims, and may have been exclusive.
 func (t *Table) isOldExclusiveJob(j *job) bool {
-	return j.token <= t.lastUnclaimedToken && (j.isExclusive || j.interval == 0)
+	return j.token <= t.issuer.lastUnclaimedToken && (j.isExclusive || j.interval == 0)
 }
 
 // importEarlySuccess completes the period of c if a run without a schedule has succeeded that began

@@ -48,7 +48,7 @@ func NewLoader(index, term uint64, meta []byte) (*Loader, error) {
 		return nil, err
 	}
 	t.now = t.clock
-	t.sessions.LoadEndAll(t.incarnationEnd)
+	t.sessions.LoadEndAll(t.issuer.incarnationEnd)
 	return &Loader{table: t}, nil
 }
 

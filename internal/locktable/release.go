@@ -207,7 +207,7 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 	if h == nil {
 		return Reply{Code: Gone}
 	}
-	if t.embargoRejectsRenewals() && t.clock < t.embargoEnd {
+	if t.embargoRejectsRenewals() && t.inEmbargo() {
 		return Reply{Code: Embargo} // the lease may have ended since the backup, and have a successor
 	}
 	ttl := paddedTTL(cmd.TTL)
@@ -255,7 +255,7 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 	if oldLease == nil {
 		return t.replayTakeover(cmd)
 	}
-	if t.clock < t.embargoEnd {
+	if t.inEmbargo() {
 		return Reply{Code: Embargo}
 	}
 	if oldLease.details().breakMark != nil {

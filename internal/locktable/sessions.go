@@ -116,18 +116,14 @@ func (t *Table) endOf(h *hold) (EndReason, time.Duration) {
 // incarnate starts a new incarnation of the cluster; see [Incarnate]. It changes nothing if the
 // command has the ID of the current incarnation.
 func (t *Table) incarnate(cmd *Incarnate) Reply {
-	if cmd.Incarnation == t.incarnation {
-		return Reply{Code: OK, Token: t.lastToken}
+	if cmd.Incarnation == t.issuer.incarnation {
+		return Reply{Code: OK, Token: t.issuer.lastToken}
 	}
-	isFirst := t.lastToken == 0 && t.incarnation == [16]byte{}
-	seed := max(cmd.Seed, t.lastToken)
-	if !isFirst && !cmd.Exact {
-		seed = max(seed, t.lastToken+tokenGap)
-	}
+	seed := t.issuer.seedFor(cmd)
 	if seed > MaxSeed {
 		return Reply{Code: Invalid}
 	}
-	if !isFirst {
+	if !t.issuer.isUnused() {
 		embargo := cmd.Wait
 		if embargo < 0 {
 			embargo = MinEmbargo
@@ -135,19 +131,15 @@ func (t *Table) incarnate(cmd *Incarnate) Reply {
 				embargo = max(embargo, params.TTL)
 			}
 		}
-		if cmd.ResetEmbargo {
-			t.embargoEnd = 0
-		}
-		t.embargoEnd = max(t.embargoEnd, addSaturating(t.clock, embargo))
+		t.issuer.startEmbargo(addSaturating(t.clock, embargo), cmd.ResetEmbargo)
 	}
-	t.lastToken, t.incarnation = seed, cmd.Incarnation
-	t.incarnationEnd = session.End{How: uint8(Forgotten), Index: t.entry.index, Clock: t.clock}
+	t.issuer.incarnate(cmd.Incarnation, seed, session.End{How: uint8(Forgotten), Index: t.entry.index, Clock: t.clock})
 	for params := range t.sessions.LiveParams() {
 		t.out.addEffect(Effect{Kind: Ended, Session: params.Life, How: Forgotten})
 	}
 	for c := range t.sessions.Live() {
 		t.subtractSessionUsage(c)
 	}
-	t.sessions.EndAll(t.incarnationEnd)
-	return Reply{Code: OK, Token: t.lastToken}
+	t.sessions.EndAll(t.issuer.incarnationEnd)
+	return Reply{Code: OK, Token: t.issuer.lastToken}
 }

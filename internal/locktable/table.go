@@ -10,15 +10,10 @@ import (
 // Table is the replicated state machine for sessions and locks. See the package documentation for
 // its usage.
 type Table struct {
-	entry          entryPosition
-	clock          time.Duration // cluster time; never decreases
-	lastToken      uint64        // last token issued
-	version        uint64        // cluster version; never decreases
-	incarnation    [16]byte
-	embargoEnd     time.Duration // cluster time before which no locks are granted
-	incarnationEnd session.End   // end record of the sessions of the previous incarnation
-	// lastUnclaimedToken is the last token that was issued before cluster version 9.
-	lastUnclaimedToken uint64
+	entry   entryPosition
+	clock   time.Duration // cluster time; never decreases
+	version uint64        // cluster version; never decreases
+	issuer  issuer
 
 	sessions   sessionTable
 	locks      lockIndex
@@ -92,7 +87,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 		t.budget.reservedBytes = c.payloadSize()
 	case *RaiseTokens:
 		if t.accepts(c) {
-			t.lastToken = max(t.lastToken, c.Seed)
+			t.issuer.raiseTokens(c.Seed)
 		}
 	}
 	t.fireDeadlines()
@@ -156,7 +151,7 @@ func (t *Table) execute(cmd Command) Reply {
 // tick continues deferred work. It grants waiters first and then removes the records of ended
 // sessions.
 func (t *Table) tick() Reply {
-	for t.clock >= t.embargoEnd && t.scans.deferred.len() > 0 && t.hasBudget(grantBudget) {
+	for !t.inEmbargo() && t.scans.deferred.len() > 0 && t.hasBudget(grantBudget) {
 		l := t.scans.deferred.first().lock
 		t.markForScan(l)
 		t.clearDeferred(l)
@@ -177,10 +172,10 @@ func (t *Table) Work() session.Work {
 		w.Left = w.Left || first.at <= t.clock
 	}
 	switch {
-	case t.clock >= t.embargoEnd:
+	case !t.inEmbargo():
 		w.Left = w.Left || t.scans.deferred.len() > 0
-	case !w.Pending || t.embargoEnd < w.Next:
-		w.Pending, w.Next = true, t.embargoEnd
+	case !w.Pending || t.issuer.embargoEnd < w.Next:
+		w.Pending, w.Next = true, t.issuer.embargoEnd
 	}
 	return w
 }

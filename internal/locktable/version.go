@@ -220,7 +220,7 @@ func (t *Table) upgrade(c *Upgrade) Reply {
 		return Reply{Code: Ignored}
 	}
 	if !t.storesPeriods() && c.Version >= VersionPeriods {
-		t.lastUnclaimedToken = t.lastToken
+		t.issuer.lastUnclaimedToken = t.issuer.lastToken
 	}
 	t.version = max(t.version, c.Version)
 	return Reply{Code: OK}
@@ -247,16 +247,7 @@ func (t *Table) appendMeta(b []byte) []byte {
 		b = binary.AppendUvarint(append(b, metaWithVersion), t.version)
 	}
 	b = session.AppendDuration(b, t.clock)
-	b = binary.AppendUvarint(b, t.lastToken)
-	b = append(b, t.incarnation[:]...)
-	b = session.AppendDuration(b, t.embargoEnd)
-	b = append(b, t.incarnationEnd.How)
-	b = binary.AppendUvarint(b, t.incarnationEnd.Index)
-	b = session.AppendDuration(b, t.incarnationEnd.Clock)
-	if t.storesPeriods() {
-		b = binary.AppendUvarint(b, t.lastUnclaimedToken)
-	}
-	return b
+	return t.issuer.appendTo(b, t.storesPeriods())
 }
 
 func (t *Table) readMeta(meta []byte) error {
@@ -271,13 +262,8 @@ func (t *Table) readMeta(meta []byte) error {
 	default:
 		return fmt.Errorf("%w: unknown meta record version %d", ErrVersion, v)
 	}
-	t.clock, t.lastToken = c.Duration(), c.Uint64()
-	c.Fixed(t.incarnation[:])
-	t.embargoEnd = c.Duration()
-	t.incarnationEnd = session.End{How: uint8(readEndReason(&c)), Index: c.Uint64(), Clock: c.Duration()}
-	if t.storesPeriods() {
-		t.lastUnclaimedToken = c.Uint64()
-	}
+	t.clock = c.Duration()
+	t.issuer.read(&c, t.storesPeriods())
 	if err := c.Close(); err != nil {
 		return fmt.Errorf("%w: meta: %w", ErrCorrupt, err)
 	}

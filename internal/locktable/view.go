@@ -113,12 +113,12 @@ func (t *Table) Index() (index, term uint64) { return t.entry.index, t.entry.ter
 func (t *Table) Clock() time.Duration { return t.clock }
 
 // Counter returns the last token that was granted.
-func (t *Table) Counter() uint64 { return t.lastToken }
+func (t *Table) Counter() uint64 { return t.issuer.lastToken }
 
 // Incarnation returns the ID of the cluster's incarnation, which changes with each restore or
 // recovery. It also returns the cluster time at which the embargo ends and locks are granted again.
 func (t *Table) Incarnation() (incarnation [16]byte, embargo time.Duration) {
-	return t.incarnation, t.embargoEnd
+	return t.issuer.incarnation, t.issuer.embargoEnd
 }
 
 // LiveSessions iterates over the live sessions in the order in which they were opened. It provides
@@ -132,7 +132,8 @@ func (t *Table) LiveSessionsAfter(index uint64) iter.Seq[session.Params] {
 		if index == math.MaxUint64 {
 			return
 		}
-		for s := t.sessions.byIndex.atOrAfter(index + 1); s != nil; s = t.sessions.byIndex.after(s.session.Ref().Index) {
+		sessions := &t.sessions.byIndex
+		for s := sessions.atOrAfter(index + 1); s != nil; s = sessions.after(s.session.Ref().Index) {
 			if s.session.Alive() && !yield(s.session.Params()) {
 				return
 			}
@@ -295,7 +296,7 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		Broken:   h.details().breakMark,
 		Account:  h.accountName(),
 		IsKey:    x.isKey,
-		Restored: x.isKey && t.isRestored(h),
+		Restored: x.isKey && t.issuer.isRestored(h),
 	}
 	if x.ttl == Forever {
 		v.Until, v.TTL = 0, 0

@@ -27,7 +27,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*loc
 	r := Reply{Code: Queued, Index: t.entry.index}
 	for _, l := range locks {
 		s := t.ensureExpanded(l)
-		if t.clock < t.embargoEnd {
+		if t.inEmbargo() {
 			t.markForScan(l)
 		}
 		s.enqueue(w)
