@@ -12,7 +12,7 @@ func (g *Gossip) SetSelf(change func(*Meta)) error {
 	if err := g.changeSelf(change); err != nil {
 		return err
 	}
-	g.broadcastMeta()
+	g.broadcaster.broadcast()
 	return nil
 }
 
@@ -31,31 +31,40 @@ func (g *Gossip) changeSelf(change func(*Meta)) error {
 	return nil
 }
 
+// broadcaster publishes this node's metadata while gossip is running. Its methods are safe for
+// concurrent use.
+type broadcaster struct {
+	// sem guards list and serializes broadcasts, so that stale metadata cannot overwrite a newer
+	// version. It is a channel because its holder waits for a timer.
+	sem  chan struct{}
+	list *memberlist.Memberlist // nil before start and after stop
+}
+
 // broadcastTimeout is how long to wait for a metadata broadcast. The broadcast continues in the
 // background after the timeout.
 const broadcastTimeout = time.Millisecond
 
-// broadcastMeta broadcasts this node's current metadata, if gossip is running.
-func (g *Gossip) broadcastMeta() {
-	g.broadcastSem <- struct{}{}
-	defer func() { <-g.broadcastSem }()
-	if g.broadcaster != nil {
-		_ = g.broadcaster.UpdateNode(broadcastTimeout) // the only possible error is the timeout
+// broadcast broadcasts this node's current metadata, if gossip is running.
+func (b *broadcaster) broadcast() {
+	b.sem <- struct{}{}
+	defer func() { <-b.sem }()
+	if b.list != nil {
+		_ = b.list.UpdateNode(broadcastTimeout) // the only possible error is the timeout
 	}
 }
 
-// startBroadcasts creates the member list, which publishes the current metadata. A concurrent
+// start creates the member list, which publishes the current metadata. A concurrent
 // change is broadcast afterward.
-func (g *Gossip) startBroadcasts(t *transport) (_ *memberlist.Memberlist, err error) {
-	g.broadcastSem <- struct{}{}
-	defer func() { <-g.broadcastSem }()
-	g.broadcaster, err = memberlist.Create(g.memberlistConfig(t))
-	return g.broadcaster, err
+func (b *broadcaster) start(config *memberlist.Config) (_ *memberlist.Memberlist, err error) {
+	b.sem <- struct{}{}
+	defer func() { <-b.sem }()
+	b.list, err = memberlist.Create(config)
+	return b.list, err
 }
 
-// stopBroadcasts waits for a running broadcast and disables further ones.
-func (g *Gossip) stopBroadcasts() {
-	g.broadcastSem <- struct{}{}
-	defer func() { <-g.broadcastSem }()
-	g.broadcaster = nil
+// stop waits for a running broadcast and disables further ones.
+func (b *broadcaster) stop() {
+	b.sem <- struct{}{}
+	defer func() { <-b.sem }()
+	b.list = nil
 }

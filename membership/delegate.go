@@ -143,23 +143,15 @@ func (g *Gossip) checkPeer(n *memberlist.Node) (Meta, error) {
 func (g *Gossip) recordRejection(address, name string, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	r := Rejection{Address: address, Name: name, Reason: reason, At: time.Now()}
 	if _, ok := errors.AsType[mismatchError](reason); ok {
-		g.recordMismatch(Rejection{Address: address, Name: name, Reason: reason, At: time.Now()})
+		g.rejected.recordMismatch(r)
 	}
-	reported := g.reportedReasons[address]
-	if slices.Contains(reported, reason.Error()) || len(g.rejections) >= maxPending {
-		return
+	if g.pending.hasRoomForRejection() && g.rejected.markReported(r) {
+		g.pending.addRejection(r)
+		g.wakeEventLoop()
 	}
-	if len(g.reportedReasons) >= maxPending || len(reported) >= maxReasons {
-		clear(g.reportedReasons)
-	}
-	g.reportedReasons[address] = append(reported, reason.Error())
-	g.rejections = append(g.rejections, Rejection{Address: address, Name: name, Reason: reason, At: time.Now()})
-	g.wakeEventLoop()
 }
-
-// maxReasons is the maximum number of distinct rejection reasons that are tracked per address.
-const maxReasons = 8
 
 const (
 	// departedTTL is how long failed and departed members stay in the member list.
@@ -186,27 +178,19 @@ func (g *Gossip) updateMember(n *memberlist.Node, s Status) {
 		m.Since = previous.Since
 	}
 	g.members[n.Name] = m
-	delete(g.reportedReasons, m.Address.String())
-	delete(g.reportedReasons, m.Address.Addr().String())
+	g.rejected.forgetReported(m.Address)
 	g.pruneDeparted()
 	if s == Failed {
 		g.counts.Failures++
-		g.queueSuspect(m)
+		g.pending.addSuspect(m)
 	}
 	g.notifyChange()
-}
-
-// queueSuspect queues a Suspect event for Run to deliver. The caller must hold mu.
-func (g *Gossip) queueSuspect(m Member) {
-	if len(g.suspects) < maxPending {
-		g.suspects = append(g.suspects, m)
-	}
 }
 
 // notifyChange wakes all goroutines that are waiting for a membership change. The caller must hold
 // mu.
 func (g *Gossip) notifyChange() {
-	g.changePending = true
+	g.pending.changed = true
 	close(g.membersChanged)
 	g.membersChanged = make(chan struct{})
 	g.wakeEventLoop()

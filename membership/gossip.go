@@ -102,34 +102,22 @@ type Gossip struct {
 	wake        chan struct{}   // signals Run that events are pending
 	keyCommands chan keyCommand // key commands for Run to apply
 
-	// broadcastSem guards broadcaster and serializes broadcasts, so that stale metadata cannot
-	// overwrite a newer version. It is a channel because its holder waits for a timer.
-	broadcastSem chan struct{}
-	broadcaster  *memberlist.Memberlist // nil before Run and once the node leaves
+	broadcaster broadcaster
 
-	mu              sync.Mutex             // guards the fields below
-	list            *memberlist.Memberlist // nil before Run
-	self            Meta
-	logLines        []logLine // pending memberlist log messages
-	droppedLines    int       // number of messages dropped because logLines was full
-	seedsTried      bool      // see SeedsTried
-	members         map[string]Member
-	changePending   bool
-	suspects        []Member
-	rejections      []Rejection         // not yet reported by Run
-	reportedReasons map[string][]string // reasons already reported, by address
-	leavingMembers  map[string]struct{} // live members that have sent a leave message
-	membersChanged  chan struct{}       // closed and replaced when members changes
+	mu             sync.Mutex             // guards the fields below
+	list           *memberlist.Memberlist // nil before Run
+	self           Meta
+	seedsTried     bool // see SeedsTried
+	members        map[string]Member
+	leavingMembers map[string]struct{} // live members that have sent a leave message
+	membersChanged chan struct{}       // closed and replaced when members changes
 
 	respondedSeeds []netip.AddrPort // see Responded
 	raftAddresses  []string         // see SetRaftAddresses
 	counts         Counts
-
-	mismatches map[string]Rejection // by address; see Mismatches
+	pending        pendingEvents
+	rejected       rejectionLog
 }
-
-// maxPending is the capacity of each queue that Run drains. Further items are dropped.
-const maxPending = 128
 
 // New returns a Gossip for the local node. It sends no traffic until Run is called.
 func New(o Options) (*Gossip, error) {
@@ -157,18 +145,17 @@ func New(o Options) (*Gossip, error) {
 		return nil, err
 	}
 	g := &Gossip{
-		opts:            o,
-		address:         address,
-		timing:          timing,
-		self:            o.Self,
-		members:         map[string]Member{},
-		reportedReasons: map[string][]string{},
-		leavingMembers:  map[string]struct{}{},
-		wake:            make(chan struct{}, 1),
-		keyCommands:     make(chan keyCommand, 16),
-		broadcastSem:    make(chan struct{}, 1),
-		membersChanged:  make(chan struct{}),
-		mismatches:      map[string]Rejection{},
+		opts:           o,
+		address:        address,
+		timing:         timing,
+		self:           o.Self,
+		members:        map[string]Member{},
+		leavingMembers: map[string]struct{}{},
+		wake:           make(chan struct{}, 1),
+		keyCommands:    make(chan keyCommand, 16),
+		broadcaster:    broadcaster{sem: make(chan struct{}, 1)},
+		membersChanged: make(chan struct{}),
+		rejected:       newRejectionLog(),
 	}
 	g.syncKeyMeta()
 	if err := g.self.Validate(); err != nil {
@@ -200,7 +187,7 @@ func (o *Options) advertiseAddr() (netip.AddrPort, error) {
 // to start.
 func (g *Gossip) Run(ctx context.Context) error {
 	t := newTransport(ctx, &g.opts, g.address)
-	list, err := g.startBroadcasts(t)
+	list, err := g.broadcaster.start(g.memberlistConfig(t))
 	if err != nil {
 		return errors.Join(fmt.Errorf("start gossip: %w", err), t.Shutdown())
 	}
@@ -212,7 +199,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	wg.Go(func() { g.rejoinLoop(rejoinCtx, list) })
 	g.eventLoop(ctx)
 	stop()
-	g.stopBroadcasts()
+	g.broadcaster.stop()
 	g.sendLeave(list)
 	// Leave waits for several retransmissions, although one is usually enough. A timeout is
 	// therefore logged only at debug level.
@@ -274,37 +261,10 @@ func (g *Gossip) eventLoop(ctx context.Context) {
 
 func (g *Gossip) flushEvents(ctx context.Context) {
 	g.mu.Lock()
-	changed := g.changePending
-	suspects := g.suspects
-	rejections := g.rejections
-	logLines, droppedLines := g.logLines, g.droppedLines
-	g.changePending = false
-	g.suspects = nil
-	g.rejections = nil
-	g.logLines = nil
-	g.droppedLines = 0
+	pending := g.pending
+	g.pending = pendingEvents{}
 	g.mu.Unlock()
-	for _, l := range logLines {
-		g.opts.Logger.Log(ctx, l.level, "gossip", slog.String("said", l.text))
-	}
-	if droppedLines > 0 {
-		g.opts.Logger.Warn("dropped gossip log messages", slog.Int("lines", droppedLines))
-	}
-	if changed && g.opts.Events.Changed != nil {
-		g.opts.Events.Changed()
-	}
-	for _, m := range suspects {
-		if g.opts.Events.Suspect != nil {
-			g.opts.Events.Suspect(m)
-		}
-	}
-	for _, r := range rejections {
-		g.opts.Logger.Warn("gossip join rejected",
-			slog.String("address", r.Address), slog.String("node", r.Name), slog.Any("reason", r.Reason))
-		if g.opts.Events.Refused != nil {
-			g.opts.Events.Refused(r)
-		}
-	}
+	pending.deliver(ctx, &g.opts)
 }
 
 func (g *Gossip) wakeEventLoop() {

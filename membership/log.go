@@ -57,17 +57,13 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 	if name, ok := parseSuspect(l.text); ok {
 		g.counts.Suspicions++
 		if m, ok := g.members[name]; ok {
-			g.queueSuspect(m)
+			g.pending.addSuspect(m)
 		}
 	}
 	if strings.HasPrefix(l.text, refuteSuspectPrefix) || strings.HasPrefix(l.text, refuteDeadPrefix) {
 		g.counts.Refutations++
 	}
-	if len(g.logLines) < maxPending {
-		g.logLines = append(g.logLines, l)
-	} else {
-		g.droppedLines++
-	}
+	g.pending.addLogLine(l)
 	g.wakeEventLoop()
 	return nil
 }

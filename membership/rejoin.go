@@ -165,7 +165,7 @@ func (g *Gossip) withoutRaftAddresses(ctx context.Context, list []netip.AddrPort
 		list = slices.DeleteFunc(list, func(a netip.AddrPort) bool { return slices.Contains(resolved, a) })
 		g.mu.Lock()
 		for _, a := range resolved {
-			delete(g.mismatches, a.String())
+			g.rejected.forgetMismatch(a.String())
 		}
 		g.mu.Unlock()
 	}

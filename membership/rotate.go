@@ -70,7 +70,7 @@ func (g *Gossip) applyKeyCommand(cmd keyCommand) {
 	g.mu.Lock()
 	g.syncKeyMeta()
 	g.mu.Unlock()
-	g.broadcastMeta()
+	g.broadcaster.broadcast()
 	if cmd.result != nil {
 		cmd.result <- err
 	} else if err != nil {
