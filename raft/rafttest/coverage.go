@@ -14,86 +14,77 @@ type Coverage map[string]int
 
 // These are the Coverage keys that a World records in addition to role changes.
 const (
-	FaultCut           = "message stopped by a cut"
-	FaultLoss          = "message lost"
-	FaultDuplicate     = "message duplicated"
-	FaultReorder       = "message overtaken"
-	Relayed            = "message relayed"
-	RelayMissed        = "message sent directly after its relay failed"
-	CrashInWrite       = "crash in a write"
-	PowerCut           = "power cut"
-	FatalStop          = "node stopped by an error"
-	Compacted          = "log compacted"
-	Fetched            = "entries read for a peer"
-	AppliedFromDisk    = "entries read to be applied"
-	SnapshotSent       = "snapshot sent"
-	SnapshotFailed     = "snapshot lost"
-	Installed          = "snapshot installed"
-	Transferred        = "transfer begun"
-	NodeDecommissioned = "damaged log retired its node"
-	LearnerAdded       = "learner added"
-	LearnerRemoved     = "learner removed"
-	LearnerPromoted    = "learner promoted"
-	VoterRemoved       = "voter removed"
-	VoterDemoted       = "voter demoted"
-	VoterReplaced      = "voter replaced"
-	EnteredJoint       = "joint configuration entered"
-	LeftJoint          = "joint configuration left"
-	StatelessLeader    = "leader without state"
-	ReadOnLeader       = "read on a leader"
-	ReadOnFollower     = "read on another node"
-	WantsCommitChanged = "wants commit changed"
+	coverCut                = "message stopped by a cut"
+	coverLoss               = "message lost"
+	coverDuplicate          = "message duplicated"
+	coverReorder            = "message overtaken"
+	coverRelayed            = "message relayed"
+	coverRelayMissed        = "message sent directly after its relay failed"
+	coverCrashInWrite       = "crash in a write"
+	coverPowerCut           = "power cut"
+	coverFatalStop          = "node stopped by an error"
+	coverCompacted          = "log compacted"
+	coverFetched            = "entries read for a peer"
+	coverAppliedFromDisk    = "entries read to be applied"
+	coverSnapshotSent       = "snapshot sent"
+	coverSnapshotFailed     = "snapshot lost"
+	coverInstalled          = "snapshot installed"
+	coverTransferred        = "transfer begun"
+	coverNodeDecommissioned = "damaged log retired its node"
+	coverLearnerAdded       = "learner added"
+	coverLearnerRemoved     = "learner removed"
+	coverLearnerPromoted    = "learner promoted"
+	coverVoterRemoved       = "voter removed"
+	coverVoterDemoted       = "voter demoted"
+	coverVoterReplaced      = "voter replaced"
+	coverEnteredJoint       = "joint configuration entered"
+	coverLeftJoint          = "joint configuration left"
+	coverStatelessLeader    = "leader without state"
+	coverReadOnLeader       = "read on a leader"
+	coverReadOnFollower     = "read on another node"
+	coverWantsCommitChanged = "wants commit changed"
 )
 
 func (c Coverage) hit(key string) { c[key]++ }
 
-// Faults returns the names of the faults that a Swarm can enable.
-func Faults() []string {
-	names := make([]string, len(faults))
-	for i, f := range faults {
-		names[i] = f.name
-	}
-	return names
-}
-
 // Expected returns the Coverage keys that a large set of seeds must each hit at least once.
 func Expected() []string {
 	want := []string{
-		FaultCut,
-		FaultLoss,
-		FaultDuplicate,
-		FaultReorder,
+		coverCut,
+		coverLoss,
+		coverDuplicate,
+		coverReorder,
 		FaultHint,
-		Relayed,
-		RelayMissed,
-		CrashInWrite,
-		PowerCut,
-		FatalStop,
-		NodeDecommissioned,
-		CrashAfterWrite,
-		CrashAfterApply,
-		CrashAfterInstall,
-		CrashAfterCompact,
-		CrashAfterReceive,
-		Compacted,
-		Fetched,
-		AppliedFromDisk,
-		SnapshotSent,
-		SnapshotFailed,
-		Installed,
-		Transferred,
-		LearnerAdded,
-		LearnerRemoved,
-		LearnerPromoted,
-		VoterRemoved,
-		VoterDemoted,
-		VoterReplaced,
-		EnteredJoint,
-		LeftJoint,
-		StatelessLeader,
-		ReadOnLeader,
-		ReadOnFollower,
-		WantsCommitChanged,
+		coverRelayed,
+		coverRelayMissed,
+		coverCrashInWrite,
+		coverPowerCut,
+		coverFatalStop,
+		coverNodeDecommissioned,
+		crashAfterWrite,
+		crashAfterApply,
+		crashAfterInstall,
+		crashAfterCompact,
+		crashAfterReceive,
+		coverCompacted,
+		coverFetched,
+		coverAppliedFromDisk,
+		coverSnapshotSent,
+		coverSnapshotFailed,
+		coverInstalled,
+		coverTransferred,
+		coverLearnerAdded,
+		coverLearnerRemoved,
+		coverLearnerPromoted,
+		coverVoterRemoved,
+		coverVoterDemoted,
+		coverVoterReplaced,
+		coverEnteredJoint,
+		coverLeftJoint,
+		coverStatelessLeader,
+		coverReadOnLeader,
+		coverReadOnFollower,
+		coverWantsCommitChanged,
 	}
 	for _, f := range faults {
 		want = append(want, f.name)

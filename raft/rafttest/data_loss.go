@@ -105,11 +105,11 @@ func (s *Sim) start(n *Node) {
 	if n.Running() || n.decommissioned || n.permanent.isDown || s.nodes[n.id.Node-1] != n {
 		return
 	}
-	err := n.Start()
+	err := n.start()
 	switch {
 	case err == nil:
 	case errors.Is(err, wal.ErrCorrupt) && n.store.corrupted:
-		s.World.coverage.hit(NodeDecommissioned)
+		s.World.coverage.hit(coverNodeDecommissioned)
 		n.decommissioned = true
 		s.replace(n, time.Second)
 	case n.store.diskFull:

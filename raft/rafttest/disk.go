@@ -14,8 +14,8 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// SectorBytes is the size of an atomic write to a Disk.
-const SectorBytes = 512
+// sectorBytes is the size of an atomic write to a Disk.
+const sectorBytes = 512
 
 // ErrPowerCut is the error of every Disk operation after a scheduled power cut, until Crash or
 // Resume is called.
@@ -229,7 +229,7 @@ func (d *Disk) Crash() {
 	d.names = maps.Clone(d.durableNames)
 	d.usedBytes = 0
 	for _, f := range d.names {
-		d.usedBytes += f.sectors * SectorBytes
+		d.usedBytes += f.sectors * sectorBytes
 	}
 }
 
@@ -262,14 +262,14 @@ func (f *diskFile) crash(r *rand.Rand) {
 
 // persist makes the sectors in [from, to) durable.
 func (f *diskFile) persist(from, to int64) {
-	end := min(to*SectorBytes, int64(len(f.cached)))
+	end := min(to*sectorBytes, int64(len(f.cached)))
 	if n := end - int64(len(f.durable)); n > 0 {
 		f.durable = append(f.durable, make([]byte, n)...)
 	}
-	copy(f.durable[from*SectorBytes:end], f.cached[from*SectorBytes:end])
+	copy(f.durable[from*sectorBytes:end], f.cached[from*sectorBytes:end])
 }
 
-func sectorCount(bytes int64) int64 { return (bytes + SectorBytes - 1) / SectorBytes }
+func sectorCount(bytes int64) int64 { return (bytes + sectorBytes - 1) / sectorBytes }
 
 // countOp counts an operation and returns ErrPowerCut if the power is off. The operation during
 // which the power fails may still take effect.
@@ -347,7 +347,7 @@ func (d *Disk) Remove(name string) error {
 		return fmt.Errorf("remove %s: %w", name, os.ErrNotExist)
 	}
 	if !d.powerOff {
-		d.usedBytes -= f.sectors * SectorBytes
+		d.usedBytes -= f.sectors * sectorBytes
 		f.sectors = 0
 	}
 	return d.changeDir(dirChange{from: name, file: f})
@@ -428,11 +428,11 @@ func (h *diskHandle) WriteAt(p []byte, off int64) (int, error) {
 	}
 	n := len(p)
 	if need := sectorCount(off+int64(n)) - h.file.sectors; need > 0 {
-		if d := h.disk; d.capacity > 0 && d.usedBytes+need*SectorBytes > d.capacity {
+		if d := h.disk; d.capacity > 0 && d.usedBytes+need*sectorBytes > d.capacity {
 			return 0, &os.PathError{Op: "write", Path: "disk", Err: syscall.ENOSPC}
 		}
 		h.file.sectors += need
-		h.disk.usedBytes += need * SectorBytes
+		h.disk.usedBytes += need * sectorBytes
 	}
 	err = h.disk.countOp()
 	h.file.write(p, off)
@@ -447,7 +447,7 @@ func (f *diskFile) write(p []byte, off int64) {
 		f.cached = append(f.cached, make([]byte, n)...)
 	}
 	copy(f.cached[off:], p)
-	e := extent{from: off / SectorBytes, to: sectorCount(off + int64(len(p)))}
+	e := extent{from: off / sectorBytes, to: sectorCount(off + int64(len(p)))}
 	if n := len(f.dirtyExtents); n > 0 && !f.dirtyExtents[n-1].lost && f.dirtyExtents[n-1].to >= e.from &&
 		f.dirtyExtents[n-1].from <= e.from {
 		f.dirtyExtents[n-1].to = max(f.dirtyExtents[n-1].to, e.to)

@@ -85,7 +85,7 @@ func (s *Sim) startFaults() {
 	if s.Swarm.HintsEvery > 0 {
 		s.repeat(s.Swarm.HintsEvery, "hint", func() {
 			if n, leader := s.randomNode(), w.Leader(); n.Running() && leader != nil && leader != n {
-				n.Suspect(leader.id)
+				n.suspect(leader.id)
 				w.coverage.hit(FaultHint)
 			}
 		})
@@ -100,7 +100,7 @@ func (s *Sim) changeWantsCommit() {
 	}
 	wants := s.World.rand.IntN(2) == 0
 	n.call("wants commit", func(e *raft.Engine, _ time.Duration) { e.SetWantsCommit(wants) })
-	s.World.coverage.hit(WantsCommitChanged)
+	s.World.coverage.hit(coverWantsCommitChanged)
 }
 
 // scheduleReads sends count reads to n, about one per heartbeat interval. This checks for stale
@@ -169,10 +169,10 @@ func (s *Sim) kill(n *Node, powerCut bool) {
 	if !n.Running() {
 		return
 	}
-	n.Crash(powerCut)
+	n.crash(powerCut)
 	for _, other := range s.nodes {
 		if other != n && other.Running() && w.chance(0.5) {
-			other.after(w.jitter(3*time.Millisecond), "connection reset", func() { other.Suspect(n.id) })
+			other.after(w.jitter(3*time.Millisecond), "connection reset", func() { other.suspect(n.id) })
 		}
 	}
 }
@@ -181,7 +181,7 @@ func (s *Sim) kill(n *Node, powerCut bool) {
 // reached get a higher probability.
 func (s *Sim) crashAt(n *Node, point string) bool {
 	probability := s.Swarm.CrashAt
-	if point == CrashAfterInstall || point == CrashAfterReceive {
+	if point == crashAfterInstall || point == crashAfterReceive {
 		probability *= 20
 	}
 	if s.faultsStopped || !s.World.chance(probability) {
@@ -194,7 +194,7 @@ func (s *Sim) crashAt(n *Node, point string) bool {
 func (s *Sim) blackout(duration time.Duration) bool {
 	for _, n := range s.nodes {
 		if n.Running() {
-			n.Crash(true)
+			n.crash(true)
 			s.World.After(s.World.jitter(duration), "restart", func() { s.start(n) })
 		}
 	}
@@ -206,11 +206,11 @@ func (s *Sim) pause(duration time.Duration) bool {
 	if n == nil {
 		return false
 	}
-	n.Pause()
+	n.pause()
 	epoch := n.epoch
 	s.World.After(duration, "resume", func() {
 		if n.epoch == epoch {
-			n.Resume()
+			n.resume()
 		}
 	})
 	return true
@@ -259,7 +259,7 @@ func (s *Sim) cut(duration time.Duration, match func(from, to *Node) bool) {
 		for _, from := range s.nodes {
 			for _, to := range s.nodes {
 				if from != to && match(from, to) {
-					s.World.net.Cut(from.id.Node, to.id.Node, cut)
+					s.World.net.cut(from.id.Node, to.id.Node, cut)
 				}
 			}
 		}
@@ -276,18 +276,18 @@ func (s *Sim) cut(duration time.Duration, match func(from, to *Node) bool) {
 
 func (s *Sim) slowLink(duration time.Duration) bool {
 	a, b := s.randomNode(), s.randomNode()
-	s.World.net.Slow(a.id.Node, b.id.Node, s.World.expDelay(2*s.Swarm.Heartbeat))
-	s.World.After(duration, "link speed restored", func() { s.World.net.Slow(a.id.Node, b.id.Node, 0) })
+	s.World.net.slow(a.id.Node, b.id.Node, s.World.expDelay(2*s.Swarm.Heartbeat))
+	s.World.After(duration, "link speed restored", func() { s.World.net.slow(a.id.Node, b.id.Node, 0) })
 	return a != b
 }
 
 func (s *Sim) lossBurst(duration time.Duration) bool {
 	lossyOptions := s.Swarm.Network
 	lossyOptions.Loss = 0.3
-	s.World.net.SetOptions(lossyOptions)
+	s.World.net.setOptions(lossyOptions)
 	s.World.After(duration, "loss burst ends", func() {
 		if !s.faultsStopped {
-			s.World.net.SetOptions(s.Swarm.Network)
+			s.World.net.setOptions(s.Swarm.Network)
 		}
 	})
 	return true

@@ -218,9 +218,9 @@ func (c *checker) checkReconfigure(n *Node, prevState raft.SoftState, s raft.Sta
 	}
 	switch {
 	case s.Config.Joint():
-		c.world.coverage.hit(EnteredJoint)
+		c.world.coverage.hit(coverEnteredJoint)
 	case n.config.Joint():
-		c.world.coverage.hit(LeftJoint)
+		c.world.coverage.hit(coverLeftJoint)
 	}
 }
 
@@ -232,7 +232,7 @@ func (c *checker) checkElection(n *Node, s raft.Status) {
 	}
 	c.leaders[s.Term] = n.id
 	if s.Stateless {
-		w.coverage.hit(StatelessLeader)
+		w.coverage.hit(coverStatelessLeader)
 	}
 	durableConfig, err := n.store.mem.config()
 	if err != nil {

@@ -37,9 +37,9 @@ type Process interface {
 	Ended()
 }
 
-// Registers is a Machine with a small set of integer registers. Its durable state lags behind its
+// registers is a Machine with a small set of integer registers. Its durable state lags behind its
 // applied state.
-type Registers struct {
+type registers struct {
 	rand *rand.Rand
 	// flushProbability is the probability that a batch makes the state durable.
 	flushProbability float64
@@ -56,28 +56,28 @@ type registerState struct {
 
 const registerCount = 8
 
-// NewRegisters returns an empty Registers whose state becomes durable after each batch with the
-// given probability.
-func NewRegisters(r *rand.Rand, flushProbability float64) *Registers {
-	return &Registers{rand: r, flushProbability: flushProbability}
+// newRegisters returns empty registers whose state becomes durable after each batch with the given
+// probability.
+func newRegisters(r *rand.Rand, flushProbability float64) *registers {
+	return &registers{rand: r, flushProbability: flushProbability}
 }
 
-// RegisterCommand encodes a command that writes value to a register. The value identifies the
+// registerCommand encodes a command that writes value to a register. The value identifies the
 // command and must be unique.
-func RegisterCommand(register int, value uint64, padding int) []byte {
+func registerCommand(register int, value uint64, padding int) []byte {
 	b := make([]byte, 9, 9+padding)
 	b[0] = byte(register % registerCount)
 	binary.LittleEndian.PutUint64(b[1:], value)
 	return b[:9+padding]
 }
 
-// RegisterCommandID returns the value that identifies a command encoded by RegisterCommand.
-func RegisterCommandID(data []byte) (id uint64, ok bool) {
+// registerCommandID returns the value that identifies a command encoded by registerCommand.
+func registerCommandID(data []byte) (id uint64, ok bool) {
 	_, id, ok = decodeRegisterCommand(data)
 	return id, ok
 }
 
-// decodeRegisterCommand decodes a command encoded by RegisterCommand.
+// decodeRegisterCommand decodes a command encoded by registerCommand.
 func decodeRegisterCommand(data []byte) (register int, value uint64, ok bool) {
 	if len(data) < 9 || data[0] >= registerCount {
 		return 0, 0, false
@@ -87,7 +87,7 @@ func decodeRegisterCommand(data []byte) (register int, value uint64, ok bool) {
 
 // Apply implements raft.StateMachine. The result of each command is the previous value of its
 // register.
-func (r *Registers) Apply(b raft.Batch) {
+func (r *registers) Apply(b raft.Batch) {
 	for i, e := range b.Entries {
 		r.state.meta.Position = e.Position()
 		if e.Kind() != raft.KindCommand {
@@ -108,16 +108,13 @@ func (r *Registers) Apply(b raft.Batch) {
 }
 
 // LogSynced implements raft.EarlyApplier.
-func (r *Registers) LogSynced(i raft.Index) { r.unsynced = max(r.unsynced, i+1) }
+func (r *registers) LogSynced(i raft.Index) { r.unsynced = max(r.unsynced, i+1) }
 
 // Mark returns the metadata of the durable state.
-func (r *Registers) Mark() raft.SnapshotMeta { return r.durable.meta }
-
-// Value returns the current value of a register.
-func (r *Registers) Value(register int) uint64 { return r.state.values[register%registerCount] }
+func (r *registers) Mark() raft.SnapshotMeta { return r.durable.meta }
 
 // Applied implements Machine.
-func (r *Registers) Applied() (raft.Position, uint64) {
+func (r *registers) Applied() (raft.Position, uint64) {
 	hash := r.state.hash
 	for _, v := range r.state.values {
 		hash = mix(hash, v)
@@ -126,13 +123,13 @@ func (r *Registers) Applied() (raft.Position, uint64) {
 }
 
 // Crash implements Machine.
-func (r *Registers) Crash() { r.state, r.unsynced = r.durable, 0 }
+func (r *registers) Crash() { r.state, r.unsynced = r.durable, 0 }
 
 // Lose implements Machine.
-func (r *Registers) Lose() { r.state, r.durable = registerState{}, registerState{} }
+func (r *registers) Lose() { r.state, r.durable = registerState{}, registerState{} }
 
 // Snapshot implements raft.StateMachine. It randomly returns the current or the durable state.
-func (r *Registers) Snapshot() (raft.Snapshot, error) {
+func (r *registers) Snapshot() (raft.Snapshot, error) {
 	s := r.state
 	if r.rand.IntN(2) == 0 {
 		s = r.durable
@@ -156,7 +153,7 @@ func (s *registersSnapshot) Mark() raft.SnapshotMeta { return s.meta }
 func (s *registersSnapshot) Close() error            { return nil }
 
 // Restore implements raft.StateMachine.
-func (r *Registers) Restore(meta raft.SnapshotMeta, src io.Reader) (raft.Installation, error) {
+func (r *registers) Restore(meta raft.SnapshotMeta, src io.Reader) (raft.Installation, error) {
 	var b [8 * (1 + registerCount)]byte
 	if _, err := io.ReadFull(src, b[:]); err != nil {
 		return nil, fmt.Errorf("rafttest: restore: %w", err)
@@ -170,7 +167,7 @@ func (r *Registers) Restore(meta raft.SnapshotMeta, src io.Reader) (raft.Install
 }
 
 type registersInstallation struct {
-	machine *Registers
+	machine *registers
 	state   registerState
 }
 

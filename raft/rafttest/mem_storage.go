@@ -8,9 +8,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// MemStorage is an in-memory raft.Storage whose writes are immediately durable. It serves as the
+// memStorage is an in-memory raft.Storage whose writes are immediately durable. It serves as the
 // log of a simulated node, or as a model of the data that another Storage has made durable.
-type MemStorage struct {
+type memStorage struct {
 	hard      raft.HardState
 	base      raft.SnapshotMeta
 	entries   []raft.Entry
@@ -23,12 +23,12 @@ type MemStorage struct {
 	onWrite  func(raft.Write)
 }
 
-var _ raft.Storage = (*MemStorage)(nil)
+var _ raft.Storage = (*memStorage)(nil)
 
-func (l *MemStorage) last() raft.Index { return l.base.Index + raft.Index(len(l.entries)) }
+func (l *memStorage) last() raft.Index { return l.base.Index + raft.Index(len(l.entries)) }
 
 // term returns the term of the entry at index i, or false if that entry is not in the log.
-func (l *MemStorage) term(i raft.Index) (raft.Term, bool) {
+func (l *memStorage) term(i raft.Index) (raft.Term, bool) {
 	switch {
 	case i == l.base.Index:
 		return l.base.Term, true
@@ -38,19 +38,19 @@ func (l *MemStorage) term(i raft.Index) (raft.Term, bool) {
 	return l.entries[i-l.base.Index-1].Term(), true
 }
 
-func (l *MemStorage) lastPosition() raft.Position {
+func (l *memStorage) lastPosition() raft.Position {
 	t, _ := l.term(l.last())
 	return raft.Position{Index: l.last(), Term: t}
 }
 
 // covers reports whether the log contains the entry at p or has been compacted past it.
-func (l *MemStorage) covers(p raft.Position) bool {
+func (l *memStorage) covers(p raft.Position) bool {
 	t, ok := l.term(p.Index)
 	return p.Index < l.base.Index || (ok && t == p.Term)
 }
 
 // Load implements raft.Storage.
-func (l *MemStorage) Load() (raft.State, error) {
+func (l *memStorage) Load() (raft.State, error) {
 	s := raft.State{Hard: l.hard, Base: l.base, Last: l.last()}
 	for _, e := range l.entries {
 		if n := len(s.Runs); n == 0 || s.Runs[n-1].Term != e.Term() {
@@ -64,7 +64,7 @@ func (l *MemStorage) Load() (raft.State, error) {
 }
 
 // Write implements raft.Storage.
-func (l *MemStorage) Write(ws []raft.Write) error {
+func (l *memStorage) Write(ws []raft.Write) error {
 	for _, w := range ws {
 		if err := l.apply(w); err != nil {
 			return err
@@ -76,7 +76,7 @@ func (l *MemStorage) Write(ws []raft.Write) error {
 	return nil
 }
 
-func (l *MemStorage) apply(w raft.Write) error {
+func (l *memStorage) apply(w raft.Write) error {
 	if w.Reset.Index > 0 {
 		l.base = w.Reset
 		l.entries = nil
@@ -111,7 +111,7 @@ func (l *MemStorage) apply(w raft.Write) error {
 }
 
 // hashWith returns the hash of the log with e appended.
-func (l *MemStorage) hashWith(e raft.Entry) uint64 {
+func (l *memStorage) hashWith(e raft.Entry) uint64 {
 	prev := l.baseHash
 	if n := len(l.logHashes); n > 0 {
 		prev = l.logHashes[n-1]
@@ -123,7 +123,7 @@ func (l *MemStorage) hashWith(e raft.Entry) uint64 {
 func entryChecksum(e raft.Entry) uint64 { return uint64(binary.LittleEndian.Uint32(e.Bytes()[4:])) }
 
 // Read implements raft.Storage.
-func (l *MemStorage) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
+func (l *memStorage) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 	if lo <= l.base.Index {
 		return nil, fmt.Errorf("rafttest: read entry %d: first index is %d: %w", lo, l.base.Index+1, raft.ErrCompacted)
 	}
@@ -140,7 +140,7 @@ func (l *MemStorage) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error)
 }
 
 // Compact implements raft.Storage.
-func (l *MemStorage) Compact(upTo raft.Index) (raft.Position, error) {
+func (l *memStorage) Compact(upTo raft.Index) (raft.Position, error) {
 	upTo = min(upTo, l.last())
 	if upTo <= l.base.Index {
 		return l.base.Position, nil
@@ -163,13 +163,13 @@ func (l *MemStorage) Compact(upTo raft.Index) (raft.Position, error) {
 }
 
 // Close implements raft.Storage. It does nothing.
-func (l *MemStorage) Close() error { return nil }
+func (l *memStorage) Close() error { return nil }
 
 // config returns the latest configuration in the log.
-func (l *MemStorage) config() (raft.Config, error) { return l.configBefore(l.last() + 1) }
+func (l *memStorage) config() (raft.Config, error) { return l.configBefore(l.last() + 1) }
 
 // configBefore returns the configuration in effect just before index i.
-func (l *MemStorage) configBefore(i raft.Index) (raft.Config, error) {
+func (l *memStorage) configBefore(i raft.Index) (raft.Config, error) {
 	for _, e := range slices.Backward(l.entries) {
 		if e.Kind() == raft.KindConfig && e.Index() < i {
 			return raft.DecodeConfig(e.Index(), e.Data())
@@ -179,7 +179,7 @@ func (l *MemStorage) configBefore(i raft.Index) (raft.Config, error) {
 }
 
 // hash returns a hash of the whole log.
-func (l *MemStorage) hash() uint64 {
+func (l *memStorage) hash() uint64 {
 	if n := len(l.logHashes); n > 0 {
 		return l.logHashes[n-1]
 	}

@@ -30,8 +30,8 @@ type link struct{ from, to raft.NodeID }
 
 type linkState struct {
 	cut         bool
-	isPermanent bool          // only Heal changes the link
-	extraDelay  time.Duration // added by Network.Slow
+	isPermanent bool          // only heal changes the link
+	extraDelay  time.Duration // added by Network.slow
 	lastArrival time.Duration // latest scheduled arrival time
 }
 
@@ -44,11 +44,11 @@ func (nw *Network) link(from, to raft.NodeID) *linkState {
 	return l
 }
 
-// SetOptions replaces the network's options.
-func (nw *Network) SetOptions(opt NetworkOptions) { nw.opt = opt }
+// setOptions replaces the network's options.
+func (nw *Network) setOptions(opt NetworkOptions) { nw.opt = opt }
 
-// Cut cuts or restores the link from one node to another. The reverse direction is unaffected.
-func (nw *Network) Cut(from, to raft.NodeID, cut bool) {
+// cut cuts or restores the link from one node to another. The reverse direction is unaffected.
+func (nw *Network) cut(from, to raft.NodeID, cut bool) {
 	if l := nw.link(from, to); !l.isPermanent {
 		l.cut = cut
 	}
@@ -57,15 +57,15 @@ func (nw *Network) Cut(from, to raft.NodeID, cut bool) {
 // Reaches reports whether the link from one node to another is intact.
 func (nw *Network) Reaches(from, to raft.NodeID) bool { return !nw.link(from, to).cut }
 
-// Slow sets an extra delay on the link from one node to another.
-func (nw *Network) Slow(from, to raft.NodeID, d time.Duration) {
+// slow sets an extra delay on the link from one node to another.
+func (nw *Network) slow(from, to raft.NodeID, d time.Duration) {
 	if l := nw.link(from, to); !l.isPermanent {
 		l.extraDelay = d
 	}
 }
 
-// Heal restores all links and removes their extra delays.
-func (nw *Network) Heal() {
+// heal restores all links and removes their extra delays.
+func (nw *Network) heal() {
 	for _, l := range nw.links {
 		l.cut = false
 		l.isPermanent = false
@@ -88,16 +88,16 @@ func (nw *Network) send(ms []raft.Message) {
 	for _, m := range ms {
 		l := nw.link(m.From.Node, m.To.Node)
 		if l.cut {
-			w.coverage.hit(FaultCut)
+			w.coverage.hit(coverCut)
 			continue
 		}
 		if w.chance(nw.opt.Loss) {
-			w.coverage.hit(FaultLoss)
+			w.coverage.hit(coverLoss)
 			continue
 		}
 		nw.transmit(l, m)
 		if w.chance(nw.opt.Duplicate) {
-			w.coverage.hit(FaultDuplicate)
+			w.coverage.hit(coverDuplicate)
 			nw.transmit(l, m)
 		}
 	}
@@ -111,7 +111,7 @@ func (nw *Network) transmit(l *linkState, m raft.Message) {
 	case nw.opt.InOrder:
 		at = l.lastArrival
 	default:
-		nw.world.coverage.hit(FaultReorder)
+		nw.world.coverage.hit(coverReorder)
 	}
 	nw.world.schedule(event{at: at, label: "message", run: func() { nw.deliver(m) }})
 }
@@ -146,7 +146,7 @@ func (nw *Network) receive(l *linkState, header raft.SnapshotHeader, data []byte
 	w := nw.world
 	n := w.nodes[header.To]
 	if l.cut || n == nil || n.engine == nil || n.paused || n.permanent.writesHang || w.chance(2*nw.opt.Loss) {
-		w.coverage.hit(SnapshotFailed)
+		w.coverage.hit(coverSnapshotFailed)
 		return errStreamBroken
 	}
 	staged, err := n.machine.Restore(header.Mark, bytes.NewReader(data))
@@ -154,7 +154,7 @@ func (nw *Network) receive(l *linkState, header raft.SnapshotHeader, data []byte
 		return err
 	}
 	w.trace.record(w.now, n, "receives a snapshot", header.Mark.Position)
-	if n.maybeCrash(CrashAfterReceive) {
+	if n.maybeCrash(crashAfterReceive) {
 		return errStreamBroken
 	}
 	n.call("offer", func(e *raft.Engine, now time.Duration) { e.OfferSnapshot(now, header, staged) })

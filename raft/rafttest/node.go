@@ -79,8 +79,8 @@ func (c clock) worldTimeAt(now, t time.Duration) time.Duration {
 	return now + time.Duration(remaining-remaining*c.drift/(1_000_000+c.drift)) + 2
 }
 
-// AddNode adds a node with an empty disk. The node is not started.
-func (w *World) AddNode(id raft.PeerID) *Node {
+// addNode adds a node with an empty disk. The node is not started.
+func (w *World) addNode(id raft.PeerID) *Node {
 	n := &Node{world: w, id: id, callbacks: map[*raft.Request]func(*raft.Request){}}
 	n.machine = w.opt.NewMachine(n)
 	n.store = newStore(n)
@@ -104,15 +104,8 @@ func (n *Node) Engine() *raft.Engine { return n.engine }
 // Running reports whether the node's process is running. A paused node counts as running.
 func (n *Node) Running() bool { return n.engine != nil }
 
-// Paused reports whether the node's process is paused.
-func (n *Node) Paused() bool { return n.paused }
-
-// Decommissioned reports whether the node is permanently stopped because its log was corrupt or
-// wiped.
-func (n *Node) Decommissioned() bool { return n.decommissioned }
-
-// IsLeader reports whether the node is in the leader role. It may be a stale leader.
-func (n *Node) IsLeader() bool { return n.engine != nil && n.softState.Role == raft.Leader }
+// isLeader reports whether the node is in the leader role. It may be a stale leader.
+func (n *Node) isLeader() bool { return n.engine != nil && n.softState.Role == raft.Leader }
 
 // SoftState returns the node's current role, term, leader and configuration index.
 func (n *Node) SoftState() raft.SoftState { return n.softState }
@@ -130,12 +123,12 @@ func (n *Node) WorldTimeAt(t time.Duration) time.Duration { return n.clock.world
 // If the process is paused, f runs when it resumes.
 func (n *Node) After(d time.Duration, label string, f func()) { n.after(max(d, 0), label, f) }
 
-// SetDrift sets the drift of the node's clock in parts per million. It should be called before
-// Start.
-func (n *Node) SetDrift(drift int64) { n.clock.drift = drift }
+// setDrift sets the drift of the node's clock in parts per million. It should be called before
+// start.
+func (n *Node) setDrift(drift int64) { n.clock.drift = drift }
 
-// Bootstrap writes the initial configuration to the node's log.
-func (n *Node) Bootstrap(c raft.Config) error { return n.store.bootstrap(c) }
+// bootstrap writes the initial configuration to the node's log.
+func (n *Node) bootstrap(c raft.Config) error { return n.store.bootstrap(c) }
 
 // bootstrapFromState creates the initial state with b and starts the log after it.
 func (n *Node) bootstrapFromState(b Bootstrapper, config raft.Config) error {
@@ -147,9 +140,9 @@ func (n *Node) bootstrapFromState(b Bootstrapper, config raft.Config) error {
 	return n.store.bootstrapFromState(meta)
 }
 
-// Start starts the node's process. If the log is corrupt, the error wraps wal.ErrCorrupt and the
+// start starts the node's process. If the log is corrupt, the error wraps wal.ErrCorrupt and the
 // node can never start again.
-func (n *Node) Start() error {
+func (n *Node) start() error {
 	w := n.world
 	state, err := n.store.open()
 	if err != nil {
@@ -339,8 +332,8 @@ func (n *Node) Read(done func(*raft.Request)) {
 	n.scheduleIteration()
 }
 
-// Reconfigure submits a configuration change and calls done with the result.
-func (n *Node) Reconfigure(base raft.Index, next raft.Config, done func(*raft.Request)) {
+// reconfigure submits a configuration change and calls done with the result.
+func (n *Node) reconfigure(base raft.Index, next raft.Config, done func(*raft.Request)) {
 	r := &raft.Request{}
 	n.callbacks[r] = done
 	n.call("reconfigure", func(e *raft.Engine, now time.Duration) { e.Reconfigure(now, base, next, r) })
@@ -357,27 +350,27 @@ func (n *Node) Transfer(to raft.PeerID) {
 	n.call("transfer", func(e *raft.Engine, now time.Duration) {
 		if e.Transfer(now, to) == nil {
 			n.transferDeadline = now + n.world.maxTransferTime()
-			n.world.coverage.hit(Transferred)
+			n.world.coverage.hit(coverTransferred)
 		}
 	})
 }
 
-// Suspect sends the node a hint that peer has failed.
-func (n *Node) Suspect(peer raft.PeerID) {
+// suspect sends the node a hint that peer has failed.
+func (n *Node) suspect(peer raft.PeerID) {
 	n.call("suspect", func(e *raft.Engine, now time.Duration) { e.Suspect(now, peer, raft.CauseConnectionLost) })
 }
 
 // StallDisk makes log writes wait until d has passed or the process exits.
 func (n *Node) StallDisk(d time.Duration) { n.store.stalledUntil = n.world.now + d }
 
-// Pause suspends the process like SIGSTOP. Its clock keeps running, and its inputs are queued.
-func (n *Node) Pause() {
+// pause suspends the process like SIGSTOP. Its clock keeps running, and its inputs are queued.
+func (n *Node) pause() {
 	n.paused, n.pausedAt = true, n.world.now
 	n.world.trace.record(n.world.now, n, "pauses", nil)
 }
 
-// Resume resumes a paused process.
-func (n *Node) Resume() {
+// resume resumes a paused process.
+func (n *Node) resume() {
 	if !n.paused {
 		return
 	}
@@ -395,9 +388,9 @@ func (n *Node) Resume() {
 	n.scheduleIteration()
 }
 
-// Crash kills the process. If powerCut is true, unsynced data may be lost. Jobs that were in
+// crash kills the process. If powerCut is true, unsynced data may be lost. Jobs that were in
 // progress may or may not take effect.
-func (n *Node) Crash(powerCut bool) {
+func (n *Node) crash(powerCut bool) {
 	if n.engine == nil {
 		return
 	}
@@ -416,8 +409,8 @@ func (n *Node) exit() {
 		p.Ended()
 	}
 	if n.router != nil {
-		n.world.coverage[Relayed] += int(n.router.Stats().Relayed)
-		n.world.coverage[RelayMissed] += int(n.router.Stats().Missed)
+		n.world.coverage[coverRelayed] += int(n.router.Stats().Relayed)
+		n.world.coverage[coverRelayMissed] += int(n.router.Stats().Missed)
 	}
 	n.engine = nil
 	n.router = nil
@@ -442,8 +435,8 @@ func (n *Node) fail(err error) {
 		w.Fail("%v stopped with an unexpected error: %v", n, err)
 	}
 	n.fatalErr = err
-	w.coverage.hit(FatalStop)
-	n.Crash(w.chance(0.5))
+	w.coverage.hit(coverFatalStop)
+	n.crash(w.chance(0.5))
 }
 
 var errInjected = errors.New("rafttest: injected disk error")

@@ -34,7 +34,7 @@ func RunProgress(params Swarm) Report {
 	params.MaxApplyBytes = 0
 	params.Network.InOrder = true
 	sim := &Sim{Swarm: params, workload: &registerWorkload{params: params}, checksProgress: true}
-	return sim.runAndReport(SimOptions{CommandID: RegisterCommandID})
+	return sim.runAndReport(SimOptions{CommandID: registerCommandID})
 }
 
 // progressCheck is a client that reaches the cluster only through the healthy majority.
@@ -56,7 +56,7 @@ func (s *Sim) checkProgress() error {
 		n := pick(w.rand, s.nodes...)
 		s.cut(4*s.Swarm.Election, func(_, to *Node) bool { return to == n })
 	}
-	if err := w.Run(w.now + pick(w.rand, s.Swarm.Heartbeat, 4*s.Swarm.Election)); err != nil {
+	if err := w.run(w.now + pick(w.rand, s.Swarm.Heartbeat, 4*s.Swarm.Election)); err != nil {
 		return err
 	}
 	p := &progressCheck{
@@ -101,10 +101,10 @@ func (p *progressCheck) injectFaults() {
 // observe proposes commands for observationTimeouts, and then checks the leader.
 func (p *progressCheck) observe() error {
 	w, timeout := p.sim.World, p.sim.Swarm.Election
-	committed := w.Committed().Index
+	committed := w.committed().Index
 	for end := w.now + observationTimeouts*timeout; w.now < end; {
 		p.propose()
-		if err := w.Run(w.now + timeout/4); err != nil {
+		if err := w.run(w.now + timeout/4); err != nil {
 			return err
 		}
 	}
@@ -118,7 +118,7 @@ func (p *progressCheck) observe() error {
 func (p *progressCheck) propose() {
 	s, w := p.sim, p.sim.World
 	for _, n := range s.nodes {
-		if !n.IsLeader() {
+		if !n.isLeader() {
 			continue
 		}
 		if !slices.Contains(p.majority, n) {
@@ -126,7 +126,7 @@ func (p *progressCheck) propose() {
 		}
 		if len(p.connectedTo(n)) > 0 {
 			s.lastCommandID++
-			n.Propose(raft.Proposal{Data: RegisterCommand(0, s.lastCommandID, 0)}, p.handleResult)
+			n.Propose(raft.Proposal{Data: registerCommand(0, s.lastCommandID, 0)}, p.handleResult)
 		}
 	}
 	limit := p.maxOutage * time.Duration(max(1, len(p.faultyLeaders)))

@@ -46,7 +46,7 @@ func (s *Sim) reconfigure() {
 	case !s.faultsStopped && s.Swarm.Faults[FaultCrash] && w.chance(0.3):
 		w.After(delay, "crash during reconfiguration", func() { s.crashNode(leader, w.expDelay(s.Swarm.FaultLasts)) })
 	}
-	leader.Reconfigure(base, next, func(r *raft.Request) {
+	leader.reconfigure(base, next, func(r *raft.Request) {
 		if r.Err != nil {
 			w.coverage.hit(errorEvent(r.Err))
 			return
@@ -67,7 +67,7 @@ func (s *Sim) nextRepair(c raft.Config) (next raft.Config, change string) {
 	for i, p := range c.Learners {
 		if s.World.nodes[p.ID].decommissioned {
 			next.Learners = slices.Delete(next.Learners, i, i+1)
-			return next, LearnerRemoved
+			return next, coverLearnerRemoved
 		}
 	}
 	for i, p := range c.Voters {
@@ -78,11 +78,11 @@ func (s *Sim) nextRepair(c raft.Config) (next raft.Config, change string) {
 		learnerIdx := slices.Index(c.Learners, successor)
 		if learnerIdx < 0 {
 			next.Learners = append(next.Learners, successor)
-			return next, LearnerAdded
+			return next, coverLearnerAdded
 		}
 		next.Learners = slices.Delete(next.Learners, learnerIdx, learnerIdx+1)
 		next.Voters[i] = successor
-		return next, VoterReplaced
+		return next, coverVoterReplaced
 	}
 	return next, ""
 }
@@ -99,20 +99,20 @@ func (s *Sim) randomChange(c raft.Config) (next raft.Config, change string) {
 	case voterIdx >= 0 && len(c.Voters) > 1 && r.IntN(2) == 0:
 		next.Voters = slices.Delete(next.Voters, voterIdx, voterIdx+1)
 		if r.IntN(2) == 0 {
-			return s.maybePromoteLearners(next, VoterRemoved)
+			return s.maybePromoteLearners(next, coverVoterRemoved)
 		}
 		next.Learners = append(next.Learners, p)
-		return next, VoterDemoted
+		return next, coverVoterDemoted
 	case learnerIdx >= 0 && r.IntN(4) == 0:
 		next.Learners = slices.Delete(next.Learners, learnerIdx, learnerIdx+1)
-		return next, LearnerRemoved
+		return next, coverLearnerRemoved
 	case learnerIdx >= 0:
 		next.Learners = slices.Delete(next.Learners, learnerIdx, learnerIdx+1)
 		next.Voters = append(next.Voters, p)
-		return next, LearnerPromoted
+		return next, coverLearnerPromoted
 	case voterIdx < 0:
 		next.Learners = append(next.Learners, p)
-		return next, LearnerAdded
+		return next, coverLearnerAdded
 	}
 	return next, ""
 }

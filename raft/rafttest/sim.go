@@ -29,7 +29,7 @@ type Sim struct {
 type Report struct {
 	Swarm    Swarm         // parameters of the simulation
 	Steps    int           // number of events that ran
-	Hash     uint64        // hash of all events
+	Hash     uint64        // hash of all events; almost certainly differs between different runs
 	Time     time.Duration // elapsed virtual time
 	Index    raft.Index    // final commit index
 	Answered int           // number of successful requests
@@ -39,15 +39,16 @@ type Report struct {
 }
 
 // Run runs a simulation with the parameters in params and a workload that reads and writes
-// Registers. It injects faults for params.Duration and then repairs them. The cluster must then
+// registers. It injects faults for params.Duration and then repairs them. The cluster must then
 // serve requests again, and all nodes must converge.
 func Run(params Swarm) Report {
-	return RunWith(params, &registerWorkload{params: params}, SimOptions{CommandID: RegisterCommandID})
+	return RunWith(params, &registerWorkload{params: params}, SimOptions{CommandID: registerCommandID})
 }
 
 // SimOptions configures RunWith.
 type SimOptions struct {
-	// CommandID returns the unique ID of a command; see WorldOptions.CommandID.
+	// CommandID returns the unique ID of a command, if it has one. The World checks that each ID is
+	// applied at only one index.
 	CommandID func(data []byte) (id uint64, ok bool)
 	// Beside, if not nil, is an external source of events, such as simulated clients. Its events
 	// are interleaved with those of the cluster.
@@ -69,16 +70,16 @@ func (s *Sim) runAndReport(o SimOptions) Report {
 	w := s.World
 	report := Report{
 		Swarm:    s.Swarm,
-		Steps:    w.Steps(),
-		Hash:     w.Hash(),
+		Steps:    w.steps,
+		Hash:     w.trace.hash,
 		Time:     w.Now(),
-		Index:    w.Committed().Index,
+		Index:    w.committed().Index,
 		Answered: s.workload.Answered(),
-		Coverage: w.Coverage(),
+		Coverage: w.coverage,
 		Err:      err,
 	}
 	if err != nil {
-		report.Trace = w.Trace()
+		report.Trace = w.recentEvents()
 	}
 	return report
 }
@@ -96,12 +97,12 @@ func (s *Sim) run() (err error) {
 	s.startFaults()
 	s.scheduleReconfigure()
 	s.scheduleRestarts()
-	if err := s.World.Run(s.Swarm.Duration); err != nil {
+	if err := s.World.run(s.Swarm.Duration); err != nil {
 		return err
 	}
 	if s.skipRepair {
 		for _, n := range s.nodes {
-			n.Crash(true)
+			n.crash(true)
 		}
 		return nil
 	}
@@ -131,12 +132,12 @@ func (s *Sim) bootstrap() error {
 		case fromState && i == 0:
 			err = n.bootstrapFromState(bootstrapper, initialConfig)
 		case !fromState && (i == 0 || (i < s.Swarm.Voters && bootstrapAllVoters)):
-			err = n.Bootstrap(initialConfig)
+			err = n.bootstrap(initialConfig)
 		}
 		if err != nil {
 			return fmt.Errorf("bootstrap: %w", err)
 		}
-		if err := n.Start(); err != nil {
+		if err := n.start(); err != nil {
 			return fmt.Errorf("start: %w", err)
 		}
 	}
@@ -144,9 +145,9 @@ func (s *Sim) bootstrap() error {
 }
 
 func (s *Sim) newNode(nodeIndex int, incarnation uint64) *Node {
-	n := s.World.AddNode(raft.PeerID{Node: raft.NodeID(nodeIndex + 1), Incarnation: incarnation})
+	n := s.World.addNode(raft.PeerID{Node: raft.NodeID(nodeIndex + 1), Incarnation: incarnation})
 	if d := s.Swarm.Drift; d > 0 {
-		n.SetDrift(s.World.rand.Int64N(2*d+1) - d)
+		n.setDrift(s.World.rand.Int64N(2*d+1) - d)
 	}
 	return n
 }
@@ -167,7 +168,7 @@ func (s *Sim) stopFaults() {
 	w := s.World
 	s.faultsStopped = true
 	shortDelay := s.shortDelay()
-	w.net.SetOptions(NetworkOptions{Delay: shortDelay, Jitter: shortDelay, InOrder: s.checksProgress})
+	w.net.setOptions(NetworkOptions{Delay: shortDelay, Jitter: shortDelay, InOrder: s.checksProgress})
 	times := &w.opt.Times
 	times.Loop = min(times.Loop, shortDelay)
 	times.Sync = min(times.Sync, shortDelay)
@@ -180,7 +181,7 @@ func (s *Sim) repair() error {
 	w, electionTimeout := s.World, s.Swarm.Election
 	s.stopFaults()
 	s.configFrozen = false
-	w.net.Heal()
+	w.net.heal()
 	for _, n := range s.nodes {
 		s.heal(n)
 	}
@@ -234,7 +235,7 @@ func (s *Sim) heal(n *Node) {
 	n.store.stalledUntil, n.store.failSync = 0, false
 	n.store.setFull(false)
 	n.store.setOutOfFDs(false)
-	n.Resume()
+	n.resume()
 	if !n.Running() {
 		s.start(n)
 	}
@@ -260,7 +261,7 @@ func (s *Sim) waitFor(desc string, timeout time.Duration, cond func() error) err
 		if w.now-start > timeout {
 			w.Fail("liveness: timed out waiting for %s, %v after faults stopped: %v", desc, timeout, err)
 		}
-		if err := w.Run(w.now + s.Swarm.Heartbeat); err != nil {
+		if err := w.run(w.now + s.Swarm.Heartbeat); err != nil {
 			return err
 		}
 	}
@@ -268,7 +269,7 @@ func (s *Sim) waitFor(desc string, timeout time.Duration, cond func() error) err
 
 // isReadyLeader reports whether the node is the leader and has committed an entry in its term.
 func (n *Node) isReadyLeader() bool {
-	if !n.IsLeader() {
+	if !n.isLeader() {
 		return false
 	}
 	status, _ := n.engine.Status()

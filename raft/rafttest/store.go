@@ -13,11 +13,11 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// store is the log of a simulated node. It is either a MemStorage alone, or a wal.Log on a Disk. In
-// the second case, the MemStorage records the writes that the WAL has acknowledged as durable.
+// store is the log of a simulated node. It is either a memStorage alone, or a wal.Log on a Disk. In
+// the second case, the memStorage records the writes that the WAL has acknowledged as durable.
 type store struct {
 	node  *Node
-	mem   *MemStorage
+	mem   *memStorage
 	disk  *Disk
 	files *writeTracker
 	log   *wal.Log
@@ -35,7 +35,7 @@ type store struct {
 
 func newStore(n *Node) store {
 	w := n.world
-	s := store{node: n, mem: &MemStorage{logHashAt: w.checker.logHashAt}}
+	s := store{node: n, mem: &memStorage{logHashAt: w.checker.logHashAt}}
 	s.mem.onAppend = func(e raft.Entry, logHash uint64) { w.checker.checkAppend(n, e, logHash) }
 	s.mem.onWrite = func(write raft.Write) { w.checker.checkWrite(n, write) }
 	if w.opt.WAL {
@@ -235,7 +235,7 @@ func (s *store) crash(job diskJob, powerCut bool) {
 	w := s.node.world
 	writing := len(job.writes) > 0 && !job.skipStorage
 	if writing {
-		w.coverage.hit(CrashInWrite)
+		w.coverage.hit(coverCrashInWrite)
 	}
 	if s.disk == nil {
 		switch {
@@ -261,7 +261,7 @@ func (s *store) crash(job diskJob, powerCut bool) {
 		}
 	}
 	if powerCut {
-		w.coverage.hit(PowerCut)
+		w.coverage.hit(coverPowerCut)
 		s.disk.Crash()
 		s.syncFailPending = false
 	} else {

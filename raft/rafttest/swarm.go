@@ -132,7 +132,7 @@ func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choic
 
 // newWorld creates a World with the parameters in s.
 func (s Swarm) newWorld(maybeCrash func(*Node, string) bool, workload Workload, o SimOptions) *World {
-	return NewWorld(WorldOptions{
+	return newWorld(worldOptions{
 		Seed: s.Seed,
 		Core: raft.Options{
 			Heartbeat: s.Heartbeat, ElectionTimeout: s.Election,

@@ -112,7 +112,7 @@ func (n *Node) finishWrite() {
 		err = n.store.write(job.writes)
 	}
 	n.world.trace.record(n.world.now, n, "finishes write", writeSummary{job.writes, err})
-	if err == nil && !job.skipStorage && n.maybeCrash(CrashAfterWrite) {
+	if err == nil && !job.skipStorage && n.maybeCrash(crashAfterWrite) {
 		return
 	}
 	if err == nil {
@@ -128,8 +128,8 @@ func (n *Node) finishCompact() {
 	job := n.diskJob
 	n.diskJob = diskJob{}
 	base, err := n.store.compact(job.compactTo)
-	n.world.coverage.hit(Compacted)
-	if n.maybeCrash(CrashAfterCompact) {
+	n.world.coverage.hit(coverCompacted)
+	if n.maybeCrash(crashAfterCompact) {
 		return
 	}
 	n.call("finishes compaction", func(e *raft.Engine, _ time.Duration) { e.CompactDone(base, err) })
@@ -146,7 +146,7 @@ func (n *Node) finishApply() {
 	n.world.checker.checkApply(n, batch)
 	n.machine.Apply(batch)
 	n.world.checker.checkStateHash(n)
-	if n.maybeCrash(CrashAfterApply) {
+	if n.maybeCrash(crashAfterApply) {
 		return
 	}
 	durable := n.machine.Mark().Index
@@ -161,7 +161,7 @@ func (n *Node) loadBatch(job raft.ApplyJob) (raft.Batch, error) {
 	entries := job.Entries
 	if entries == nil {
 		var err error
-		n.world.coverage.hit(AppliedFromDisk)
+		n.world.coverage.hit(coverAppliedFromDisk)
 		if entries, err = n.store.read(job.First, job.Last, job.MaxBytes); err != nil {
 			return raft.Batch{}, fmt.Errorf("read log: %w", err)
 		}
@@ -175,14 +175,14 @@ func (n *Node) finishInstall() {
 	n.applyJob = applyJob{}
 	err := staged.Commit()
 	n.world.checker.checkRestoredState(n)
-	n.world.coverage.hit(Installed)
-	if n.maybeCrash(CrashAfterInstall) {
+	n.world.coverage.hit(coverInstalled)
+	if n.maybeCrash(crashAfterInstall) {
 		return
 	}
 	n.call("finishes snapshot install", func(e *raft.Engine, _ time.Duration) { e.InstallDone(err) })
 }
 
-// maybeCrash calls WorldOptions.CrashAt for a crash point and reports whether the node crashed.
+// maybeCrash calls worldOptions.CrashAt for a crash point and reports whether the node crashed.
 func (n *Node) maybeCrash(point string) bool {
 	f := n.world.opt.CrashAt
 	if f == nil || !f(n, point) {
@@ -209,7 +209,7 @@ func (a applyJob) crash(n *Node) {
 
 func (n *Node) fetch(f raft.Fetch) {
 	entries, err := n.store.read(f.Lo, f.Hi, f.MaxBytes)
-	n.world.coverage.hit(Fetched)
+	n.world.coverage.hit(coverFetched)
 	n.call("finishes fetch", func(e *raft.Engine, now time.Duration) { e.FetchDone(now, f, entries, err) })
 }
 
@@ -226,7 +226,7 @@ func (n *Node) sendSnapshot(req raft.SnapshotRequest) {
 		w.Fail("%v cannot read its snapshot: %v", n, err)
 		return
 	}
-	w.coverage.hit(SnapshotSent)
+	w.coverage.hit(coverSnapshotSent)
 	epoch := n.epoch
 	header := raft.SnapshotHeader{From: n.id, To: req.To, Term: req.Term, Session: req.Session, Mark: meta}
 	w.net.stream(header, data, func(err error) {

@@ -31,7 +31,7 @@ type Bootstrapper interface {
 	Found(n *Node, config raft.Config) (raft.SnapshotMeta, error)
 }
 
-// registerWorkload is a Workload of clients that read and write Registers.
+// registerWorkload is a Workload of clients that read and write registers.
 type registerWorkload struct {
 	params  Swarm
 	clients []*client
@@ -39,7 +39,7 @@ type registerWorkload struct {
 
 // Machine implements Workload.
 func (w *registerWorkload) Machine(n *Node) Machine {
-	return NewRegisters(n.World().Rand(), w.params.Flush)
+	return newRegisters(n.World().Rand(), w.params.Flush)
 }
 
 // Begin implements Workload.
@@ -119,7 +119,7 @@ func (c *client) sendRequest() {
 	}
 	s.lastCommandID++
 	p := raft.Proposal{
-		Data: RegisterCommand(w.rand.IntN(registerCount), s.lastCommandID, w.rand.IntN(s.Swarm.Padding+1)),
+		Data: registerCommand(w.rand.IntN(registerCount), s.lastCommandID, w.rand.IntN(s.Swarm.Padding+1)),
 	}
 	if w.chance(0.1) {
 		p.Term = n.softState.Term
@@ -145,10 +145,10 @@ func (c *client) handleResponse(seq uint64, err error) {
 }
 
 func readEvent(n *Node) string {
-	if n.IsLeader() {
-		return ReadOnLeader
+	if n.isLeader() {
+		return coverReadOnLeader
 	}
-	return ReadOnFollower
+	return coverReadOnFollower
 }
 
 // expectedErrors lists the request errors that a large set of seeds must produce. A

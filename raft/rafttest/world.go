@@ -9,8 +9,8 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// WorldOptions configures a World.
-type WorldOptions struct {
+// worldOptions configures a World.
+type worldOptions struct {
 	// Seed determines all random choices.
 	Seed uint64
 	// Core and Engine are the options for every node. The World sets each node's ID and random
@@ -23,14 +23,14 @@ type WorldOptions struct {
 	// applied at only one index.
 	CommandID func(data []byte) (id uint64, ok bool)
 	// WAL makes each node use package wal on a Disk, with segments of SegmentBytes. Otherwise,
-	// nodes use a MemStorage.
+	// nodes use a memStorage.
 	WAL          bool
 	SegmentBytes int64
 	// Times sets the latency of each node's local operations.
 	Times Times
 	// Network sets the behavior of the network in the absence of faults.
 	Network NetworkOptions
-	// CrashAt, if not nil, is called at each crash point, such as CrashAfterWrite. It must return
+	// CrashAt, if not nil, is called at each crash point, such as crashAfterWrite. It must return
 	// true if it crashed the node.
 	CrashAt func(n *Node, point string) bool
 	// Beside, if not nil, is an external event source whose events are interleaved with the
@@ -38,7 +38,7 @@ type WorldOptions struct {
 	Beside Timeline
 	// Relay enables forwarding of messages through other nodes with package relay.
 	Relay bool
-	// TraceEvents is the number of recent events that Trace returns. The default is 200.
+	// TraceEvents is the number of recent events that a failure reports. The default is 200.
 	TraceEvents int
 	// ApplyDelay is the argument of raft.Engine.SetApplyDelay for every node.
 	ApplyDelay time.Duration
@@ -55,14 +55,14 @@ type Timeline interface {
 	Step() error
 }
 
-// These are the crash points for WorldOptions.CrashAt. At each of them, the disk has changed, but
+// These are the crash points for worldOptions.CrashAt. At each of them, the disk has changed, but
 // the engine has not been notified yet.
 const (
-	CrashAfterWrite   = "crash: after a write, before its messages"
-	CrashAfterApply   = "crash: after applying"
-	CrashAfterInstall = "crash: after installing a snapshot, before resetting the log"
-	CrashAfterCompact = "crash: after compacting"
-	CrashAfterReceive = "crash: after receiving a snapshot"
+	crashAfterWrite   = "crash: after a write, before its messages"
+	crashAfterApply   = "crash: after applying"
+	crashAfterInstall = "crash: after installing a snapshot, before resetting the log"
+	crashAfterCompact = "crash: after compacting"
+	crashAfterReceive = "crash: after receiving a snapshot"
 )
 
 // Times holds the mean latencies of a node's local operations. Each actual latency is uniformly
@@ -81,7 +81,7 @@ type Times struct {
 // run. The World checks the safety invariants after every event and stops at the first violation. A
 // World is not safe for concurrent use.
 type World struct {
-	opt    WorldOptions
+	opt    worldOptions
 	rand   *rand.Rand
 	now    time.Duration
 	events eventHeap
@@ -100,8 +100,8 @@ type World struct {
 	coverage Coverage
 }
 
-// NewWorld returns a World with no nodes.
-func NewWorld(opt WorldOptions) *World {
+// newWorld returns a World with no nodes.
+func newWorld(opt worldOptions) *World {
 	if opt.TraceEvents == 0 {
 		opt.TraceEvents = 200
 	}
@@ -129,35 +129,19 @@ func (w *World) Rand() *rand.Rand { return w.rand }
 // Network returns the network between the nodes.
 func (w *World) Network() *Network { return w.net }
 
-// Coverage returns the World's event counts. The map keeps changing as the World runs.
-func (w *World) Coverage() Coverage { return w.coverage }
-
-// Steps returns the number of events that have run.
-func (w *World) Steps() int { return w.steps }
-
-// Hash returns a hash of all events so far. Different runs almost certainly have different hashes.
-func (w *World) Hash() uint64 { return w.trace.hash }
-
-// Nodes returns all nodes in creation order, including decommissioned ones. The caller must not
-// modify the slice.
-func (w *World) Nodes() []*Node { return w.nodeList }
-
-// Node returns the node with the given ID, or nil if there is none.
-func (w *World) Node(id raft.PeerID) *Node { return w.nodes[id] }
-
 // Leader returns the leader with the highest term, or nil if there is none.
 func (w *World) Leader() *Node {
 	var best *Node
 	for _, n := range w.nodeList {
-		if n.IsLeader() && (best == nil || n.softState.Term > best.softState.Term) {
+		if n.isLeader() && (best == nil || n.softState.Term > best.softState.Term) {
 			best = n
 		}
 	}
 	return best
 }
 
-// Committed returns the highest position that any node has committed.
-func (w *World) Committed() raft.Position { return w.checker.commit }
+// committed returns the highest position that any node has committed.
+func (w *World) committed() raft.Position { return w.checker.commit }
 
 // After schedules f to run after d. The label identifies the event in the World's hash.
 func (w *World) After(d time.Duration, label string, f func()) {
@@ -170,8 +154,8 @@ func (w *World) schedule(e event) {
 	w.events.push(e)
 }
 
-// Run runs all events that are due at or before deadline, and returns the first violation.
-func (w *World) Run(deadline time.Duration) error {
+// run runs all events that are due at or before deadline, and returns the first violation.
+func (w *World) run(deadline time.Duration) error {
 	for w.err == nil {
 		if at, ok := w.nextExternal(); ok && at <= deadline {
 			w.stepExternal(at)
@@ -247,8 +231,8 @@ func (w *World) Fail(format string, args ...any) {
 // ErrViolation is wrapped by the error of a World in which an invariant was violated.
 var ErrViolation = errors.New("rafttest: violation")
 
-// Trace returns the most recent events as lines of text, oldest first.
-func (w *World) Trace() []string { return w.trace.lines() }
+// recentEvents returns the most recent events as lines of text, oldest first.
+func (w *World) recentEvents() []string { return w.trace.lines() }
 
 // jitter returns a uniformly random duration between 0.5d and 1.5d.
 func (w *World) jitter(d time.Duration) time.Duration {
