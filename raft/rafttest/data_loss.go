@@ -25,7 +25,7 @@ func (s *Sim) canLoseData(n *Node) bool {
 		return false
 	}
 	for _, other := range s.nodes {
-		if c, err := other.latestConfig(); err != nil || c.Index > config.Index || other.paused {
+		if c, err := other.latestConfig(); err != nil || c.Index > config.Index || other.suspension.isActive {
 			return false
 		}
 	}

@@ -139,7 +139,7 @@ func (s *Sim) randomNode() *Node {
 
 // randomRunningNode picks a random node and returns it, or nil if that node is down or paused.
 func (s *Sim) randomRunningNode() *Node {
-	if n := s.randomNode(); n.Running() && !n.paused {
+	if n := s.randomNode(); n.Running() && !n.suspension.isActive {
 		return n
 	}
 	return nil
@@ -342,7 +342,7 @@ func (s *Sim) exhaustDescriptors(duration time.Duration) bool {
 // the leader misses the election of its successor.
 func (s *Sim) transfer(duration time.Duration) bool {
 	leader := s.World.Leader()
-	if leader == nil || leader.paused {
+	if leader == nil || leader.suspension.isActive {
 		return false
 	}
 	to := raft.PeerID{}

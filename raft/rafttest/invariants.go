@@ -124,10 +124,10 @@ func (c *checker) checkWrite(n *Node, w raft.Write) {
 	if w.Hard == (raft.HardState{}) {
 		return
 	}
-	if w.Hard.Term < n.term {
-		c.world.Fail("durable term of %v decreased from %d to %d", n, n.term, w.Hard.Term)
+	if w.Hard.Term < n.observed.term {
+		c.world.Fail("durable term of %v decreased from %d to %d", n, n.observed.term, w.Hard.Term)
 	}
-	n.term = w.Hard.Term
+	n.observed.term = w.Hard.Term
 	if w.Hard.Vote.IsZero() {
 		return
 	}
@@ -140,10 +140,10 @@ func (c *checker) checkWrite(n *Node, w raft.Write) {
 
 // checkStart checks the durable state with which a node starts.
 func (c *checker) checkStart(n *Node, s raft.State, meta raft.SnapshotMeta) {
-	if s.Hard.Term < n.term {
-		c.world.Fail("%v restarted in term %d after persisting term %d", n, s.Hard.Term, n.term)
+	if s.Hard.Term < n.observed.term {
+		c.world.Fail("%v restarted in term %d after persisting term %d", n, s.Hard.Term, n.observed.term)
 	}
-	n.commit = 0
+	n.observed.commit = 0
 	c.checkRestoredState(n)
 	if meta.Index > 0 && meta.Index > s.Last && !meta.Installed {
 		c.world.Fail("%v restarted with state at index %d, but its log ends at %d", n, meta.Index, s.Last)
@@ -158,31 +158,29 @@ func (c *checker) checkIteration(n *Node) {
 	if n.softState != prevState {
 		c.checkSoftState(n, prevState, status)
 	}
-	if status.Commit > n.commit {
+	if status.Commit > n.observed.commit {
 		c.checkCommit(n, prevState, status)
 	}
-	if status.Commit < n.commit || applied < n.applied {
+	if status.Commit < n.observed.commit || applied < n.observed.applied {
 		c.world.Fail("%v regressed: commit index is %d (was %d), applied index is %d (was %d)",
-			n, status.Commit, n.commit, applied, n.applied)
+			n, status.Commit, n.observed.commit, applied, n.observed.applied)
 	}
 	if prevState.Role == raft.Leader && n.softState.Role == raft.Leader && prevState.Term == n.softState.Term &&
-		status.Last.Index < n.lastIndex {
-		c.world.Fail("leader append-only: the log of %v ends at %d (was %d)", n, status.Last.Index, n.lastIndex)
+		status.Last.Index < n.observed.lastIndex {
+		c.world.Fail("leader append-only: the log of %v ends at %d (was %d)",
+			n, status.Last.Index, n.observed.lastIndex)
 	}
 	if n.softState.Role == raft.Leader && prevState == n.softState && status.Stateless &&
-		status.Last.Index > n.lastIndex {
+		status.Last.Index > n.observed.lastIndex {
 		c.world.Fail("stateless leader %v accepted a request", n)
 	}
 	if status.Stable < status.Last.Index { // a leader with a stalled disk starts a transfer by itself
-		n.transferDeadline = max(n.transferDeadline, n.Clock()+c.world.opt.Core.ElectionTimeout)
+		n.observed.transferDeadline = max(n.observed.transferDeadline, n.Clock()+c.world.opt.Core.ElectionTimeout)
 	}
-	if !status.Transfer.IsZero() && !status.Stateless && n.clock.read(c.world.now) >= n.transferDeadline {
+	if !status.Transfer.IsZero() && !status.Stateless && n.clock.read(c.world.now) >= n.observed.transferDeadline {
 		c.world.Fail("%v is still transferring leadership to %v after the timeout", n, status.Transfer)
 	}
-	n.commit = status.Commit
-	n.lastIndex = status.Last.Index
-	n.applied = applied
-	n.config = status.Config
+	n.observed.record(status, applied)
 	c.world.trace.mix(uint64(n.softState.Term), uint64(n.softState.Role), uint64(status.Commit),
 		uint64(status.Last.Index))
 }
@@ -212,14 +210,14 @@ func (c *checker) checkReconfigure(n *Node, prevState raft.SoftState, s raft.Sta
 	if n.softState.Role != raft.Leader || prevState.Role != raft.Leader || prevState.Term != n.softState.Term {
 		return
 	}
-	if !s.Ready || s.Commit < n.config.Index {
+	if !s.Ready || s.Commit < n.observed.config.Index {
 		c.world.Fail("%v changed the configuration to %+v from %+v too early (commit index %d, ready %v)",
-			n, s.Config, n.config, s.Commit, s.Ready)
+			n, s.Config, n.observed.config, s.Commit, s.Ready)
 	}
 	switch {
 	case s.Config.Joint():
 		c.world.coverage.hit(coverEnteredJoint)
-	case n.config.Joint():
+	case n.observed.config.Joint():
 		c.world.coverage.hit(coverLeftJoint)
 	}
 }
@@ -263,7 +261,7 @@ func (c *checker) checkCommit(n *Node, prevState raft.SoftState, s raft.Status) 
 	}
 	p := raft.Position{Index: s.Commit, Term: prevState.Term}
 	durable := func(id raft.PeerID) bool { return w.nodes[id] != nil && w.nodes[id].store.mem.covers(p) }
-	if !hasQuorum(s.Config, durable) && !hasQuorum(n.config, durable) {
+	if !hasQuorum(s.Config, durable) && !hasQuorum(n.observed.config, durable) {
 		w.Fail("%v committed %+v, which is not durable on a quorum of %+v", n, p, s.Config)
 	}
 	c.commit = p
@@ -283,11 +281,4 @@ func hasMajority(voters []raft.Peer, pred func(raft.PeerID) bool) bool {
 		}
 	}
 	return n > len(voters)/2
-}
-
-// resetVolatile clears the record of n's volatile state when its process exits.
-func (c *checker) resetVolatile(n *Node) {
-	n.lastIndex = 0
-	n.applied = 0
-	n.transferDeadline = 0
 }

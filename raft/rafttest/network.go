@@ -124,7 +124,7 @@ func (nw *Network) deliver(m raft.Message) {
 	}
 	w.trace.mixMessage(m)
 	w.trace.record(w.now, n, "receives", m)
-	n.inbox.messages = append(n.inbox.messages, m)
+	n.loop.inbox.messages = append(n.loop.inbox.messages, m)
 	n.scheduleIteration()
 }
 
@@ -145,7 +145,8 @@ func (nw *Network) stream(header raft.SnapshotHeader, data []byte, done func(err
 func (nw *Network) receive(l *linkState, header raft.SnapshotHeader, data []byte) error {
 	w := nw.world
 	n := w.nodes[header.To]
-	if l.cut || n == nil || n.engine == nil || n.paused || n.permanent.writesHang || w.chance(2*nw.opt.Loss) {
+	if l.cut || n == nil || n.engine == nil || n.suspension.isActive || n.permanent.writesHang ||
+		w.chance(2*nw.opt.Loss) {
 		w.coverage.hit(coverSnapshotFailed)
 		return errStreamBroken
 	}

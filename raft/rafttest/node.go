@@ -25,40 +25,20 @@ type Node struct {
 
 	permanent permanentFaults
 
-	router         *relay.Router // nil if relaying is disabled
-	inbox          inbox
-	loopScheduled  bool // a loop iteration is scheduled
-	inLoop         bool
-	wakeAt         time.Duration // when the timer fires; zero if it is not set
-	paused         bool
-	pausedAt       time.Duration
-	deferredEvents []func() // events that became due during the pause
-	diskJob        diskJob
-	applyJob       applyJob
-	callbacks      map[*raft.Request]func(*raft.Request)
+	router     *relay.Router // nil if relaying is disabled
+	loop       eventLoop
+	suspension suspension
+	diskJob    diskJob
+	applyJob   applyJob
+	callbacks  map[*raft.Request]func(*raft.Request)
 
-	// The checker tracks the following state for this node.
-	softState raft.SoftState
-	term      raft.Term // durable term
-	commit    raft.Index
-	lastIndex raft.Index // last index of the in-memory log
-	applied   raft.Index
-	config    raft.Config // configuration after the previous iteration
-
-	transferDeadline time.Duration // on the node's clock
+	softState raft.SoftState // updated by the checker after each iteration
+	observed  observation
 
 	// decommissioned reports that the log is corrupt or wiped, so the node never restarts.
 	decommissioned bool
 	expectFatal    bool  // a disk error was injected, so a fatal error is expected
 	fatalErr       error // the fatal error that stopped the node
-}
-
-// inbox holds the inputs for the next loop iteration.
-type inbox struct {
-	messages  []raft.Message
-	calls     []func(*raft.Engine, time.Duration)
-	proposals []*raft.Request
-	reads     []*raft.Request
 }
 
 // clock is a node's monotonic clock. It has an arbitrary origin and drifts from World time.
@@ -195,28 +175,26 @@ func (n *Node) start() error {
 // scheduleIteration runs or schedules an iteration of the event loop.
 func (n *Node) scheduleIteration() {
 	switch {
-	case n.engine == nil || n.paused || n.loopScheduled:
+	case n.engine == nil || n.suspension.isActive || n.loop.isScheduled:
 		return
-	case n.world.opt.Times.Loop == 0 && !n.inLoop:
+	case n.world.opt.Times.Loop == 0 && !n.loop.isRunning:
 		n.runIteration()
 		return
 	}
-	n.loopScheduled = true
+	n.loop.isScheduled = true
 	n.after(n.world.jitter(n.world.opt.Times.Loop), "loop iteration", n.runIteration)
 }
 
 // runIteration performs one iteration of the event loop of raft.Node.
 func (n *Node) runIteration() {
 	w := n.world
-	n.loopScheduled, n.inLoop = false, true
-	in := n.inbox
-	n.inbox = inbox{}
+	in := n.loop.begin()
 	now := n.clock.read(w.now)
 	if n.router != nil {
 		in.messages = n.relay(now, in.messages)
 	}
 	if slices.ContainsFunc(in.messages, isSurvey) { // the result of a survey can start a longer transfer
-		n.transferDeadline = now + w.maxTransferTime()
+		n.observed.transferDeadline = now + w.maxTransferTime()
 	}
 	n.engine.Receive(now, in.messages)
 	for _, f := range in.calls {
@@ -241,7 +219,7 @@ func (n *Node) runIteration() {
 		p.Standing(n.softState) // report the new soft state
 	}
 	n.dispatch(work)
-	n.inLoop = false
+	n.loop.end()
 	if n.engine != nil {
 		n.armTimer()
 	}
@@ -272,13 +250,11 @@ func (n *Node) armTimer() {
 		return
 	}
 	at := n.clock.worldTimeAt(w.now, deadline)
-	if n.wakeAt > w.now && n.wakeAt <= at {
+	if !n.loop.setTimer(w.now, at) {
 		return
 	}
-	n.wakeAt = at
 	n.after(at-w.now, "timer", func() {
-		if n.wakeAt == at {
-			n.wakeAt = 0
+		if n.loop.fireTimer(at) {
 			n.scheduleIteration()
 		}
 	})
@@ -287,18 +263,14 @@ func (n *Node) armTimer() {
 // after implements After. The event is bound to the current epoch of the node.
 func (n *Node) after(d time.Duration, label string, f func()) {
 	n.world.schedule(event{at: n.world.now + d, node: n, epoch: n.epoch, label: label, run: func() {
-		if n.paused {
-			n.deferredEvents = append(n.deferredEvents, f)
-			return
-		}
-		f()
+		n.suspension.runOrDefer(f)
 	}})
 }
 
 // call queues f for the next loop iteration.
 func (n *Node) call(label string, f func(*raft.Engine, time.Duration)) {
 	n.world.trace.record(n.world.now, n, label, nil)
-	n.inbox.calls = append(n.inbox.calls, f)
+	n.loop.inbox.calls = append(n.loop.inbox.calls, f)
 	n.scheduleIteration()
 }
 
@@ -312,7 +284,7 @@ func (n *Node) Propose(p raft.Proposal, done func(*raft.Request)) {
 		}
 		done(r)
 	}
-	n.inbox.proposals = append(n.inbox.proposals, r)
+	n.loop.inbox.proposals = append(n.loop.inbox.proposals, r)
 	n.scheduleIteration()
 }
 
@@ -328,7 +300,7 @@ func (n *Node) Read(done func(*raft.Request)) {
 		}
 		done(r)
 	}
-	n.inbox.reads = append(n.inbox.reads, r)
+	n.loop.inbox.reads = append(n.loop.inbox.reads, r)
 	n.scheduleIteration()
 }
 
@@ -349,7 +321,7 @@ func (w *World) maxTransferTime() time.Duration {
 func (n *Node) Transfer(to raft.PeerID) {
 	n.call("transfer", func(e *raft.Engine, now time.Duration) {
 		if e.Transfer(now, to) == nil {
-			n.transferDeadline = now + n.world.maxTransferTime()
+			n.observed.transferDeadline = now + n.world.maxTransferTime()
 			n.world.coverage.hit(coverTransferred)
 		}
 	})
@@ -365,26 +337,24 @@ func (n *Node) StallDisk(d time.Duration) { n.store.stalledUntil = n.world.now +
 
 // pause suspends the process like SIGSTOP. Its clock keeps running, and its inputs are queued.
 func (n *Node) pause() {
-	n.paused, n.pausedAt = true, n.world.now
+	n.suspension.begin(n.world.now)
 	n.world.trace.record(n.world.now, n, "pauses", nil)
 }
 
 // resume resumes a paused process.
 func (n *Node) resume() {
-	if !n.paused {
+	if !n.suspension.isActive {
 		return
 	}
-	n.paused = false
+	pausedFor, deferred := n.suspension.end(n.world.now)
 	n.world.trace.record(n.world.now, n, "resumes", nil)
 	if p, ok := n.machine.(Process); ok {
-		p.Resumed(n.world.now - n.pausedAt)
+		p.Resumed(pausedFor)
 	}
-	deferred := n.deferredEvents
-	n.deferredEvents = nil
 	for _, f := range deferred {
 		n.after(time.Duration(n.world.rand.IntN(200))*time.Microsecond, "resume", f)
 	}
-	n.wakeAt = 0
+	n.loop.stopTimer()
 	n.scheduleIteration()
 }
 
@@ -414,17 +384,12 @@ func (n *Node) exit() {
 	}
 	n.engine = nil
 	n.router = nil
-	n.inbox = inbox{}
-	n.deferredEvents = nil
-	n.loopScheduled = false
-	n.inLoop = false
-	n.paused = false
-	n.wakeAt = 0
+	n.loop, n.suspension = eventLoop{}, suspension{}
 	n.diskJob, n.applyJob = diskJob{}, applyJob{}
 	n.store.failSync, n.store.stalledUntil = false, 0
 	clear(n.callbacks)
-	n.world.checker.resetVolatile(n)
-	n.softState, n.commit = raft.SoftState{}, 0
+	n.observed.resetVolatile()
+	n.softState = raft.SoftState{}
 }
 
 // fail stops the node after a fatal error. This is a violation unless a disk error was injected.

@@ -162,8 +162,8 @@ func (p *progressCheck) checkLeader(i raft.Index) error {
 		return fmt.Errorf("%v is still the leader although its writes hang", leader)
 	}
 	for _, n := range p.connectedTo(leader) {
-		if leader.engine.Config().IsVoter(n.id) && n.applied <= i {
-			return fmt.Errorf("%v is stuck at index %d under the leader %v", n, n.applied, leader)
+		if leader.engine.Config().IsVoter(n.id) && n.observed.applied <= i {
+			return fmt.Errorf("%v is stuck at index %d under the leader %v", n, n.observed.applied, leader)
 		}
 	}
 	return nil

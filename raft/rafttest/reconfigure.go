@@ -20,7 +20,7 @@ func (s *Sim) scheduleReconfigure() {
 func (s *Sim) reconfigure() {
 	w := s.World
 	leader := w.Leader()
-	if leader == nil || leader.paused || s.configFrozen {
+	if leader == nil || leader.suspension.isActive || s.configFrozen {
 		return
 	}
 	config := leader.engine.Config()

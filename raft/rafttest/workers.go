@@ -120,7 +120,7 @@ func (n *Node) finishWrite() {
 			n.send(w.Then)
 		}
 	}
-	n.inbox.calls = append(n.inbox.calls, func(e *raft.Engine, now time.Duration) { e.WriteDone(now, err) })
+	n.loop.inbox.calls = append(n.loop.inbox.calls, func(e *raft.Engine, now time.Duration) { e.WriteDone(now, err) })
 	n.scheduleIteration()
 }
 
@@ -150,7 +150,7 @@ func (n *Node) finishApply() {
 		return
 	}
 	durable := n.machine.Mark().Index
-	n.inbox.calls = append(n.inbox.calls, func(e *raft.Engine, _ time.Duration) {
+	n.loop.inbox.calls = append(n.loop.inbox.calls, func(e *raft.Engine, _ time.Duration) {
 		e.Durable(durable)
 		e.ApplyDone(batch.Entries, batch.Results)
 	})
