@@ -24,7 +24,7 @@ func (g *Gossip) changeSelf(change func(*Meta)) error {
 	next.Peer = g.self.Peer
 	next.Primary = g.self.Primary
 	next.Keys = g.self.Keys
-	if err := next.Validate(); err != nil {
+	if err := next.validate(); err != nil {
 		return err
 	}
 	g.self = next

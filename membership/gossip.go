@@ -158,7 +158,7 @@ func New(o Options) (*Gossip, error) {
 		rejected:       newRejectionLog(),
 	}
 	g.syncKeyMeta()
-	if err := g.self.Validate(); err != nil {
+	if err := g.self.validate(); err != nil {
 		return nil, err
 	}
 	return g, nil

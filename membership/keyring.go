@@ -68,12 +68,12 @@ func (id KeyID) String() string { return hex.EncodeToString(id[:]) }
 
 // Errors returned by keyring operations.
 var (
-	// ErrNoKey is wrapped by the error for a key that is not in the keyring.
-	ErrNoKey = errors.New("key is not in the keyring")
-	// ErrPrimaryKey is wrapped by the error for an attempt to remove the primary key.
-	ErrPrimaryKey = errors.New("cannot remove the primary key")
-	// ErrRingFull indicates that the keyring has the maximum number of keys.
-	ErrRingFull = fmt.Errorf("keyring is limited to %d keys: remove one first", maxKeys)
+	// errNoKey is wrapped by the error for a key that is not in the keyring.
+	errNoKey = errors.New("key is not in the keyring")
+	// errPrimaryKey is wrapped by the error for an attempt to remove the primary key.
+	errPrimaryKey = errors.New("cannot remove the primary key")
+	// errRingFull indicates that the keyring has the maximum number of keys.
+	errRingFull = fmt.Errorf("keyring is limited to %d keys: remove one first", maxKeys)
 )
 
 // A Keyring holds a node's gossip keys. The primary key encrypts, and all keys can decrypt. A
@@ -91,7 +91,7 @@ func newKeyring(path string, keys ...Key) (*Keyring, error) {
 		return nil, errors.New("keyring must contain at least one key")
 	}
 	if len(keys) > maxKeys {
-		return nil, ErrRingFull
+		return nil, errRingFull
 	}
 	raw := make([][]byte, len(keys))
 	for i, k := range keys {
@@ -193,8 +193,8 @@ func (r *Keyring) Primary() KeyID { return r.PrimaryKey().ID() }
 // PrimaryKey returns a copy of the key that is used for encryption. The result is secret.
 func (r *Keyring) PrimaryKey() Key { return bytes.Clone(r.ring.GetPrimaryKey()) }
 
-// IDs returns the IDs of all keys, starting with the primary key.
-func (r *Keyring) IDs() []KeyID {
+// ids returns the IDs of all keys, starting with the primary key.
+func (r *Keyring) ids() []KeyID {
 	var ids []KeyID
 	for _, k := range r.ring.GetKeys() {
 		ids = append(ids, Key(k).ID())
@@ -219,7 +219,7 @@ func (r *Keyring) install(k Key) error {
 	case r.has(k.ID()):
 		return nil
 	case len(r.ring.GetKeys()) >= maxKeys:
-		return ErrRingFull
+		return errRingFull
 	}
 	if err := r.ring.AddKey(bytes.Clone(k)); err != nil {
 		return err
@@ -231,7 +231,7 @@ func (r *Keyring) install(k Key) error {
 func (r *Keyring) use(id KeyID) error {
 	k := r.find(id)
 	if k == nil {
-		return fmt.Errorf("%w: %s", ErrNoKey, id)
+		return fmt.Errorf("%w: %s", errNoKey, id)
 	}
 	if err := r.ring.UseKey(k); err != nil {
 		return err
@@ -246,7 +246,7 @@ func (r *Keyring) remove(id KeyID) error {
 	case k == nil:
 		return nil
 	case id == r.Primary():
-		return fmt.Errorf("%w: %s", ErrPrimaryKey, id)
+		return fmt.Errorf("%w: %s", errPrimaryKey, id)
 	}
 	if err := r.removeFromRing(k); err != nil {
 		return err

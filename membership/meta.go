@@ -77,8 +77,8 @@ const (
 
 var errMalformedMeta = errors.New("malformed gossip metadata")
 
-// Validate returns an error if a field of m exceeds its size limit.
-func (m *Meta) Validate() error {
+// validate returns an error if a field of m exceeds its size limit.
+func (m *Meta) validate() error {
 	for _, f := range []struct {
 		name, value string
 		limit       int
@@ -172,7 +172,7 @@ func decodeMeta(b []byte) (m Meta, err error) {
 		}
 	}
 	if err == nil {
-		err = m.Validate()
+		err = m.validate()
 	}
 	if err != nil {
 		return Meta{}, err

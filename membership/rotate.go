@@ -99,7 +99,7 @@ func (g *Gossip) submitKeyCommand(ctx context.Context, cmd keyCommand) error {
 // or have exclusive access to g.
 func (g *Gossip) syncKeyMeta() {
 	if g.opts.Keyring != nil {
-		g.self.Primary, g.self.Keys = g.opts.Keyring.Primary(), g.opts.Keyring.IDs()
+		g.self.Primary, g.self.Keys = g.opts.Keyring.Primary(), g.opts.Keyring.ids()
 	}
 }
 

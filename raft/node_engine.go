@@ -160,8 +160,8 @@ func (e *Engine) Suspect(now time.Duration, peer PeerID, cause Cause) {
 	e.core.Suspect(now, peer, cause)
 }
 
-// PeerDown reports that the process of peer has exited; see Core.PeerDown.
-func (e *Engine) PeerDown(now time.Duration, peer PeerID) { e.core.PeerDown(now, peer) }
+// peerDown reports that the process of peer has exited; see Core.PeerDown.
+func (e *Engine) peerDown(now time.Duration, peer PeerID) { e.core.PeerDown(now, peer) }
 
 // Transfer starts a leadership transfer; see Core.Transfer.
 func (e *Engine) Transfer(now time.Duration, to PeerID) error { return e.core.Transfer(now, to) }
@@ -176,7 +176,7 @@ func (e *Engine) Synced() Index { return min(e.core.commit, e.core.log.stableInd
 func (e *Engine) SoftState() SoftState { return e.core.SoftState() }
 
 // Config returns the current configuration.
-func (e *Engine) Config() Config { return e.core.Config() }
+func (e *Engine) Config() Config { return e.core.config() }
 
 // OfferSnapshot passes a snapshot that has been fully received and staged. The Engine schedules it
 // to be either installed or discarded.

@@ -213,6 +213,3 @@ func (c *Core) SoftState() SoftState {
 	s.Role, s.Leader = c.roleAndLeader()
 	return s
 }
-
-// Config returns the current configuration.
-func (c *Core) Config() Config { return c.config() }

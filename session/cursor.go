@@ -10,9 +10,8 @@ import (
 
 // Errors returned by [Cursor.Close].
 var (
-	ErrShort    = errors.New("unexpected end of data")
-	ErrTrailing = errors.New("trailing bytes")
-	ErrRange    = errors.New("value out of range")
+	ErrShort = errors.New("unexpected end of data")
+	ErrRange = errors.New("value out of range")
 )
 
 // A Cursor decodes the binary format of commands and records: unsigned varints, single bytes, IDs
@@ -102,10 +101,10 @@ func (c *Cursor) Ref() (ref Ref) {
 // stop when Failed returns true.
 func (c *Cursor) Failed() bool { return c.err != nil }
 
-// Close returns the first error, or an error that wraps ErrTrailing if unread bytes remain.
+// Close returns the first error, or an error if unread bytes remain.
 func (c *Cursor) Close() error {
 	if c.err == nil && len(c.unread) > 0 {
-		return fmt.Errorf("%w: %d", ErrTrailing, len(c.unread))
+		return fmt.Errorf("trailing bytes: %d", len(c.unread))
 	}
 	return c.err
 }

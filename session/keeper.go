@@ -316,9 +316,6 @@ func (k *Keeper) KeepAlive(now time.Duration, ka KeepAlive) {
 	}
 }
 
-// Disconnected is like [Keeper.DisconnectedFrom] with an unknown node.
-func (k *Keeper) Disconnected(now time.Duration, ref Ref) { k.DisconnectedFrom(now, ref, 0) }
-
 // DisconnectedFrom records that the session's connection to node has closed. The node must first
 // forward any keepalives that it still has for the session.
 //

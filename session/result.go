@@ -49,9 +49,6 @@ type storedResult struct {
 	result Result
 }
 
-// Acked returns the highest sequence number that the client has acknowledged.
-func (s *Session[H]) Acked() uint64 { return s.window.acked }
-
 // Acknowledge discards the results with sequence numbers up to and including acked, and reports
 // whether the window advanced. A value below the current one comes from an older message and is
 // ignored.

@@ -13,7 +13,7 @@ import (
 // unlimited. Lowering a quota does not end existing sessions, holds or waiters. Accounts require
 // cluster version 4.
 type Account struct {
-	// Name is the caller's identity, 1 to MaxAccountLen bytes long.
+	// Name is the caller's identity, 1 to 64 bytes long.
 	Name string
 	// Sessions is the maximum number of live sessions.
 	Sessions uint32
@@ -159,7 +159,7 @@ func appendAccount(b []byte, a *Account) []byte {
 // account decodes the output of appendAccount into a. Consecutive commands often have the same
 // account, so the method keeps the string in a.Name if it is unchanged. This avoids an allocation.
 func (r *reader) account(a *Account) {
-	if name := r.Bytes(MaxAccountLen); string(name) != a.Name {
+	if name := r.Bytes(maxAccountLen); string(name) != a.Name {
 		a.Name = string(name)
 	}
 	a.Sessions = uint32(r.Uint(1<<32 - 1))

@@ -346,6 +346,6 @@ func readJob(c *session.Cursor) *job {
 	j.endedAt = c.Uint64()
 	_, j.result = readEnd(c)
 	j.result.Message = string(c.Bytes(locktypes.MaxMessageLen))
-	j.metadata, j.account = slices.Clone(c.Bytes(maxJobMetadata)), string(c.Bytes(MaxAccountLen))
+	j.metadata, j.account = slices.Clone(c.Bytes(maxJobMetadata)), string(c.Bytes(maxAccountLen))
 	return j
 }

@@ -26,7 +26,7 @@ const (
 	MaxOperatorLen    = 256                    // maximum length of Break.By in bytes
 	MaxReasonLen      = 1024                   // maximum length of Break.Reason in bytes
 	MaxBreakGrace     = 24 * time.Hour         // maximum of Break.Grace
-	MaxAccountLen     = 64                     // maximum length of Account.Name in bytes
+	maxAccountLen     = 64                     // maximum length of Account.Name in bytes
 )
 
 // MinShortLeaseTTL is the minimum TTL of a lease from cluster version 6 on. A lease with a TTL

@@ -144,7 +144,7 @@ func (l *Loader) readSession(key, value []byte) (row, error) {
 	name := ""
 	if len(value) > 0 && value[0] == sessionWithAccount {
 		c := session.NewCursor(value[1:])
-		name = string(c.Bytes(MaxAccountLen))
+		name = string(c.Bytes(maxAccountLen))
 		if name == "" {
 			return nil, session.ErrRange
 		}
@@ -294,7 +294,7 @@ func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 		return session.ErrRange
 	}
 	isLease := h.extra.ttl != 0
-	if name := string(c.Bytes(MaxAccountLen)); name != "" || v == holdWithAccount {
+	if name := string(c.Bytes(maxAccountLen)); name != "" || v == holdWithAccount {
 		if name == "" || !isLease {
 			return session.ErrRange
 		}
@@ -310,7 +310,7 @@ func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 		return session.ErrRange
 	}
 	if v >= holdWithOperator {
-		operator := string(c.Bytes(MaxAccountLen))
+		operator := string(c.Bytes(maxAccountLen))
 		if operator == "" || s.breakMark == nil {
 			return session.ErrRange
 		}

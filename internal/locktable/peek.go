@@ -50,7 +50,7 @@ func decodeKind(data []byte, want kind) Command {
 	}
 	k, c := kind(data[1]), session.NewCursor(data[bodyOffset:])
 	if k == kindWithAccount {
-		c.Bytes(MaxAccountLen)
+		c.Bytes(maxAccountLen)
 		for range 3 { // Skip the quotas. See appendAccount.
 			c.Uint64()
 		}

@@ -40,8 +40,8 @@ type Revocation struct {
 // revocationWithOperator is the version of a revocation record that adds By, Account and Reason.
 const revocationWithOperator = 2
 
-// Expired reports whether [RevocationRetention] has passed at the given cluster time.
-func (r Revocation) Expired(clock time.Duration) bool { return clock-r.At >= RevocationRetention }
+// isExpired reports whether [RevocationRetention] has passed at the given cluster time.
+func (r Revocation) isExpired(clock time.Duration) bool { return clock-r.At >= RevocationRetention }
 
 // revocation is the stored form of a Revocation.
 type revocation struct {
@@ -59,7 +59,7 @@ func (t *Table) Revocations(id session.ID) iter.Seq[Revocation] {
 			return
 		}
 		for _, r := range c.Held.revocations {
-			if !r.Expired(t.clock) && !yield(r.Revocation) {
+			if !r.isExpired(t.clock) && !yield(r.Revocation) {
 				return
 			}
 		}
@@ -84,7 +84,7 @@ func (t *Table) recordRevocation(h *hold, mark *BreakMark) {
 func (t *Table) pruneRevocations() {
 	for range revocationsPerEntry {
 		r := t.sessions.revocations.first()
-		if r == nil || !r.Expired(t.clock) {
+		if r == nil || !r.isExpired(t.clock) {
 			return
 		}
 		t.dropOldestRevocation(t.sessions.At(r.Session.Index))
@@ -140,7 +140,7 @@ func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
 	r.At = c.Duration()
 	r.Name = string(c.Bytes(MaxNameLen))
 	if v == revocationWithOperator {
-		r.By, r.Account = string(c.Bytes(MaxOperatorLen)), string(c.Bytes(MaxAccountLen))
+		r.By, r.Account = string(c.Bytes(MaxOperatorLen)), string(c.Bytes(maxAccountLen))
 		r.Reason = string(c.Bytes(MaxReasonLen))
 		if r.operatorSize() == 0 {
 			return nil, session.ErrRange

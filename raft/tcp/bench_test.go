@@ -133,7 +133,7 @@ func benchStream(b *testing.B, batch int) {
 		inFlight -= ackedEntries(<-local.replies, &acked, ringSize)
 	}
 	b.StopTimer()
-	if dropped := local.Stats().DroppedLog; dropped > 0 {
+	if dropped := local.loadStats().DroppedLog; dropped > 0 {
 		b.Errorf("got %d dropped messages, want 0", dropped)
 	}
 	b.ReportMetric(float64(total)/float64(remote.batches), "entries/receive")

@@ -133,9 +133,9 @@ type Identity struct {
 	Status  Status
 }
 
-// Stats holds cumulative message and connection counts since New. Dropped messages were never
-// written to a socket.
-type Stats struct {
+// transportStats holds cumulative message and connection counts since New. Dropped messages were
+// never written to a socket.
+type transportStats struct {
 	Sent, Received             uint64
 	DroppedLog, DroppedUrgent  uint64
 	Dialed, Accepted, Refusals uint64 // Refusals counts rejected inbound connections

@@ -62,7 +62,7 @@ func TestLogTrafficIsDroppedFirst(t *testing.T) {
 		if heartbeats != wantHeartbeats {
 			t.Errorf("got %d heartbeats, want %d", heartbeats, wantHeartbeats)
 		}
-		if stats := a.Stats(); stats.DroppedLog != appends-uint64(lastIndex) || stats.DroppedUrgent != 0 ||
+		if stats := a.loadStats(); stats.DroppedLog != appends-uint64(lastIndex) || stats.DroppedUrgent != 0 ||
 			stats.DroppedLog == 0 {
 			t.Errorf("got %d Appends and stats %+v, want all other Appends dropped and no urgent messages dropped",
 				lastIndex, stats)

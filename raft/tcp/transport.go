@@ -119,10 +119,10 @@ func (t *Transport) identity() Identity {
 	return Identity{Cluster: t.opts.Cluster, ID: t.opts.Self, Boot: t.opts.Boot, Status: s}
 }
 
-// Stats returns the current counter values.
-func (t *Transport) Stats() Stats {
+// loadStats returns the current counter values.
+func (t *Transport) loadStats() transportStats {
 	c := &t.stats
-	return Stats{
+	return transportStats{
 		Sent:          c.sent.Load(),
 		Received:      c.received.Load(),
 		DroppedLog:    c.droppedLog.Load(),

@@ -41,9 +41,6 @@ func newLog(o Options) *Log {
 	}
 }
 
-// Identity returns the identity of the node that owns the log.
-func (l *Log) Identity() Identity { return l.identity }
-
 // Load returns the state of the log at the time it was opened. It should be called once, before any
 // other method.
 func (l *Log) Load() (raft.State, error) {
