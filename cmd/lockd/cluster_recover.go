@@ -15,7 +15,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd"
@@ -175,7 +175,7 @@ and renewals are lost. No node may run with its old data again.
 	if c.Flags.Bool("yes") {
 		return nil
 	}
-	if !terminal.IsTerminal(c.Stdin) {
+	if !output.IsTerminal(c.Stdin) {
 		return fmt.Errorf("%w (run on a terminal, or pass --yes)", errNotConfirmed)
 	}
 	fmt.Fprintf(c.Stderr, "Type the cluster name to confirm: ")

@@ -16,7 +16,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
@@ -257,7 +256,7 @@ func (c *cmdContext) printCluster(s clusterView) error {
 	if err := l.Flush(); err != nil {
 		return err
 	}
-	width := max(terminal.Width(c.Stdout), terminal.DefaultWidth) - output.ColumnGap
+	width := max(output.Width(c.Stdout), output.DefaultWidth) - output.ColumnGap
 	for _, item := range s.Findings {
 		lines := output.Wrap(output.Sanitize(item.Severity+": "+item.Subject+": "+item.Detail), width)
 		if item.Advice != "" {

@@ -16,7 +16,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/lockd"
 )
@@ -206,7 +205,7 @@ func (c *cmdContext) printFindings(report *doctor.Report) error {
 		checkWidth = max(checkWidth, len(item.Check))
 		subjectWidth = max(subjectWidth, len(item.Subject))
 	}
-	width := max(terminal.Width(c.Stdout), terminal.DefaultWidth)
+	width := max(output.Width(c.Stdout), output.DefaultWidth)
 	width -= severityWidth + checkWidth + subjectWidth + 3*output.ColumnGap
 	for _, item := range report.Findings {
 		if c.JSON {

@@ -9,7 +9,6 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
@@ -27,7 +26,7 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 		return c.PrintJSON(apitypes.NewHistory(*h))
 	}
 	// Scripts that read the history of one lock expect only holds, followed by a "complete since" line.
-	holdsOnly := !terminal.IsTerminal(c.Stdout) && q.Name != "" && !c.hasHistoryFilters() && !c.Verbose
+	holdsOnly := !output.IsTerminal(c.Stdout) && q.Name != "" && !c.hasHistoryFilters() && !c.Verbose
 	if len(h.Holds) == 0 && len(h.Summaries) == 0 && !c.Flags.IsSet("at") {
 		c.Infof("%s", describeNoMatch(q))
 		if hint := suggestPrefix(q.Name, q.Prefix); hint != "" {
@@ -107,7 +106,7 @@ func describeCoverage(q *client.HistoryQuery, h *client.History) (lines []string
 
 // printHistoryTable prints the records of a result.
 func (c *cmdContext) printHistoryTable(q *client.HistoryQuery, h *client.History, holdsOnly bool) error {
-	width := terminal.Width(c.Stdout)
+	width := output.Width(c.Stdout)
 	layout := historyLayout{
 		verbose: c.Verbose || c.Flags.IsSet("at"), withNames: q.Name == "", workColumns: width >= minWideTerminal,
 	}

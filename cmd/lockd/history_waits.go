@@ -10,7 +10,6 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -232,7 +231,7 @@ func (c *cmdContext) printLongestWait(
 	}
 	lookUp := func(q client.HistoryQuery) client.History { return lookUpHistory(ctx, cl, q) }
 	for _, line := range describeLongestWait(q, h, lookUp) {
-		if !terminal.IsTerminal(c.Stdout) {
+		if !output.IsTerminal(c.Stdout) {
 			c.Infof("%s", line)
 		} else if _, err := fmt.Fprintln(c.Stdout, wrapText(line, c.textWidth())); err != nil {
 			return err

@@ -8,7 +8,6 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -24,10 +23,10 @@ type detailBlock struct {
 
 // textWidth returns the width at which to wrap text on standard output.
 func (c *cmdContext) textWidth() int {
-	if width := terminal.Width(c.Stdout); width > 0 {
+	if width := output.Width(c.Stdout); width > 0 {
 		return width
 	}
-	return terminal.DefaultWidth
+	return output.DefaultWidth
 }
 
 // wrapText sanitizes text and breaks it into lines of at most width columns.

@@ -16,7 +16,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -185,7 +184,7 @@ func formatAgo(t, now time.Time) string {
 // describeRunResult returns the cell for the result of a run. A terminal truncates long cells, so
 // it gets only the message if the status states the outcome.
 func (c *cmdContext) describeRunResult(r client.Result, status client.JobStatus) string {
-	if r.Message != "" && terminal.IsTerminal(c.Stdout) && r.Outcome.String() == status.String() {
+	if r.Message != "" && output.IsTerminal(c.Stdout) && r.Outcome.String() == status.String() {
 		return strconv.Quote(r.Message)
 	}
 	return describeResultWithMessage(r)

@@ -11,7 +11,6 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -69,7 +68,7 @@ func (c *cmdContext) livenessOptions() []client.ReadOption {
 // isNarrowTerminal reports whether a listing must omit columns to fit. Piped output is never
 // narrow, because scripts depend on the positions of its columns.
 func (c *cmdContext) isNarrowTerminal() bool {
-	width := terminal.Width(c.Stdout)
+	width := output.Width(c.Stdout)
 	return width > 0 && width < minWideTerminal
 }
 
@@ -245,7 +244,7 @@ func (c *cmdContext) printListHint(ctx context.Context, cl *client.Client, prefi
 	case strings.ContainsAny(search, wildcards):
 		c.Infof("--search takes plain text, not a pattern; omit the wildcards")
 	// The prefix is valid, so a script expects no output and no search of all locks.
-	case prefix != "" && search == "" && !c.JSON && !c.Quiet && terminal.IsTerminal(c.Stdout):
+	case prefix != "" && search == "" && !c.JSON && !c.Quiet && output.IsTerminal(c.Stdout):
 		ctx, cancel := context.WithTimeout(ctx, min(hintTimeout, c.Timeout()))
 		defer cancel()
 		options := append(c.listFilters(), client.Stale(), client.NameContains(prefix), client.PageSize(1))

@@ -12,7 +12,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
@@ -54,7 +54,7 @@ func TestColors(t *testing.T) {
 		t.Errorf("got escape sequences in non-terminal output: %q", b.String())
 	}
 	t.Setenv("NO_COLOR", "1")
-	if terminal.UseColor(os.Stderr) {
+	if output.UseColor(os.Stderr) {
 		t.Error("UseColor() = true with NO_COLOR set")
 	}
 }

@@ -27,7 +27,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/service"
 	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/platform/textfile"
@@ -95,7 +94,7 @@ func runServe(ctx context.Context, c *command.Context) error {
 		}
 		return c.UnexpectedArg(args[0], remedy)
 	}
-	d := &daemon{Context: c, startedOnTerminal: terminal.IsTerminal(c.Stderr)}
+	d := &daemon{Context: c, startedOnTerminal: output.IsTerminal(c.Stderr)}
 	if !c.Flags.Bool("check-config") {
 		c.DeferredWarnings = new([]string) // for the log, whose format is not known yet
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -35,5 +35,5 @@ func (d *daemon) stopAtEOF(stop func()) {
 // isOrphaned reports whether a dev node has lost the terminal that it was started on. Such a node
 // exits on SIGHUP to free its ports.
 func (d *daemon) isOrphaned() bool {
-	return d.settings.Dev && d.startedOnTerminal && !terminal.IsTerminal(d.Stderr)
+	return d.settings.Dev && d.startedOnTerminal && !output.IsTerminal(d.Stderr)
 }

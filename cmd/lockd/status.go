@@ -18,7 +18,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -353,7 +352,7 @@ func (c *cmdContext) printBudgets(budgets []budgetView) error {
 			continue
 		}
 		fmt.Fprintln(c.Stdout)
-		if err := t.Write(c.Stdout, terminal.Width(c.Stdout)); err != nil {
+		if err := t.Write(c.Stdout, output.Width(c.Stdout)); err != nil {
 			return err
 		}
 	}

@@ -11,7 +11,6 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
@@ -57,8 +56,8 @@ func runTop(ctx context.Context, c *cmdContext) error {
 		if c.JSON {
 			return c.PrintJSON(apitypes.NewTop(t))
 		}
-		if c.Flags.Bool("once") || !terminal.IsTerminal(c.Stdout) {
-			_, err := fmt.Fprint(c.Stdout, formatTop(t, c.describeTopHolders(ctx, cl, t), terminal.Width(c.Stdout)))
+		if c.Flags.Bool("once") || !output.IsTerminal(c.Stdout) {
+			_, err := fmt.Fprint(c.Stdout, formatTop(t, c.describeTopHolders(ctx, cl, t), output.Width(c.Stdout)))
 			return err
 		}
 		return c.followTop(ctx, cl)
@@ -79,12 +78,12 @@ func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
 		return err
 	}
 	defer fmt.Fprint(c.Stdout, leaveScreen)
-	keys := terminal.OpenKeyboard(c.Stdin)
+	keys := output.OpenKeyboard(c.Stdin)
 	if keys != nil {
 		defer keys.Close()
 	}
 	for ctx.Err() == nil {
-		width, rows := terminal.Size(c.Stdout)
+		width, rows := output.Size(c.Stdout)
 		t, err := c.queryTop(ctx, cl, min(rows, maxTopRows))
 		text := formatTop(t, c.describeTopHolders(ctx, cl, t), width)
 		if err != nil { // possibly temporary, so show it and retry
@@ -103,7 +102,7 @@ func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
 }
 
 // waitForQuit waits for the given time. It returns true early if the user presses q or ctx is done.
-func waitForQuit(ctx context.Context, keys *terminal.Keyboard, wait time.Duration) bool {
+func waitForQuit(ctx context.Context, keys *output.Keyboard, wait time.Duration) bool {
 	if keys == nil {
 		return !sleep.For(ctx, wait)
 	}

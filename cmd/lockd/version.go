@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/buildinfo"
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -66,7 +66,7 @@ func runVersion(_ context.Context, c *cmdContext) error {
 	_, err := fmt.Fprintf(c.Stdout, "lockd %s (%s, %s) commit %.12s, formats %s/%s/%s\n",
 		b.Version, b.Go, b.Platform, cmp.Or(b.Commit, "unknown"), b.Formats.Protocol,
 		b.Formats.Cluster, b.Formats.DataDir)
-	if terminal.IsTerminal(c.Stdout) {
+	if output.IsTerminal(c.Stdout) {
 		c.Infof("supported formats: client protocol %s, cluster version %s, data directory %s",
 			b.Formats.Protocol, b.Formats.Cluster, b.Formats.DataDir)
 	}

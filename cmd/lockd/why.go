@@ -14,7 +14,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -141,7 +140,7 @@ func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 		return c.PrintJSON(out)
 	}
 	text, width := output.Sanitize(apitypes.Explain(e)), c.textWidth()
-	if terminal.IsTerminal(c.Stdout) {
+	if output.IsTerminal(c.Stdout) {
 		text = wrapText(text, width)
 	}
 	text += "\n"
@@ -165,7 +164,7 @@ func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 	if _, err := fmt.Fprint(c.Stdout, text); err != nil {
 		return err
 	}
-	if e.Lock.Held+e.Lock.Waiting > 1 && terminal.IsTerminal(c.Stdout) {
+	if e.Lock.Held+e.Lock.Waiting > 1 && output.IsTerminal(c.Stdout) {
 		c.Infof("list all holders and waiters with: lockd show %s", textvalue.ShellQuote(e.Lock.Name))
 	}
 	return nil

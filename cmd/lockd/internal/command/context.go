@@ -13,8 +13,8 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 )
 
 // A Context holds the parsed flags and the state of the running lockd subcommand.
@@ -40,7 +40,7 @@ func (c *Context) Path() []string { return commandPath(c.Flags) }
 // Noticef is like Infof, but prints only on a terminal or with --verbose. Use it for messages about
 // a command that succeeds, because cron emails any output.
 func (c *Context) Noticef(format string, args ...any) {
-	if c.Verbose || terminal.IsTerminal(c.Stderr) {
+	if c.Verbose || output.IsTerminal(c.Stderr) {
 		c.Infof(format, args...)
 	}
 }

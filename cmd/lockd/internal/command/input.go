@@ -14,7 +14,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
@@ -88,7 +88,7 @@ func (c *Context) Warnf(format string, args ...any) {
 // warnHarmlessf is like Warnf, for input that does not change the result. Except for a service, it
 // prints only on a terminal or with --verbose, because cron emails any output.
 func (c *Context) warnHarmlessf(format string, args ...any) {
-	if c.IsOneOf("serve", "gateway") || c.Verbose || terminal.IsTerminal(c.Stderr) {
+	if c.IsOneOf("serve", "gateway") || c.Verbose || output.IsTerminal(c.Stderr) {
 		c.Warnf(format, args...)
 	}
 }

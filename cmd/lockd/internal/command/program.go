@@ -18,7 +18,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/help"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/buildinfo"
 )
 
@@ -231,7 +230,7 @@ func (p *Program) ReportError(err error) int {
 		return code
 	}
 	label := "lockd: "
-	if terminal.UseColor(p.Stderr) {
+	if output.UseColor(p.Stderr) {
 		label = "\x1b[1;31mlockd:\x1b[0m "
 	}
 	text := strings.TrimPrefix(err.Error(), "lockd: ")

@@ -7,7 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
@@ -72,7 +72,7 @@ func newPage(app *cli.App, path []string) page {
 // Print writes the help of the command at path, or of the program if path is empty.
 func Print(w io.Writer, app *cli.App, path []string) {
 	cli.HelpPrinterCustom(w, helpTemplate, newPage(app, path), map[string]any{
-		"label": flagLabel, "text": flagText, "wrapAt": func() int { return terminal.DefaultWidth },
+		"label": flagLabel, "text": flagText, "wrapAt": func() int { return output.DefaultWidth },
 	})
 }
 

@@ -14,8 +14,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -148,7 +148,7 @@ func runLock(ctx context.Context, c *runner) error {
 
 func (c *runner) holdLock(ctx context.Context, req *lockRequest) error {
 	c.warnAboutSkippedRuns(req)
-	if terminal.IsTerminal(c.Stderr) { // otherwise only once it is queued, because cron emails any output
+	if output.IsTerminal(c.Stderr) { // otherwise only once it is queued, because cron emails any output
 		c.warnAboutRepeat(req)
 	}
 	return c.withSession(ctx, req,
@@ -222,7 +222,7 @@ func (c *runner) withSession(
 		switch {
 		case c.isUnattendedJob(req):
 			cfg.OnUnreachable = reportLongOutage(cfg.OnUnreachable)
-		case req.isStandby() && terminal.IsTerminal(c.Stderr): // a standby does not stop at --timeout
+		case req.isStandby() && output.IsTerminal(c.Stderr): // a standby does not stop at --timeout
 			cfg.OnUnreachable = c.PrintOutage
 		}
 	})

@@ -11,7 +11,6 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
@@ -56,7 +55,7 @@ func (c *runner) handleQueued(req *lockRequest, q client.QueueInfo) {
 // isUnattendedJob reports whether req has a schedule and no user watches its progress. Waiting is
 // then normal and causes no output, because cron emails any output.
 func (c *runner) isUnattendedJob(req *lockRequest) bool {
-	return req.schedule != "" && !c.Verbose && !terminal.IsTerminal(c.Stderr)
+	return req.schedule != "" && !c.Verbose && !output.IsTerminal(c.Stderr)
 }
 
 // reportLongOutage returns a handler for client.Config.OnUnreachable that calls report only once,
@@ -114,7 +113,7 @@ func (c *runner) reportWait(
 				c.Infof("waiting: %s", formatWaitReason(explanation))
 				return
 			default:
-				line.Update(-1, formatWaitStatus(explanation, terminal.Width(c.Stderr)-waitLabelWidth))
+				line.Update(-1, formatWaitStatus(explanation, output.Width(c.Stderr)-waitLabelWidth))
 				delay = waitStatusInterval
 			}
 		}

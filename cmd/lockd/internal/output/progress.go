@@ -5,8 +5,6 @@ import (
 	"io"
 	"strings"
 	"time"
-
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 )
 
 // ProgressInterval is a suitable interval between calls to Progress.Update.
@@ -23,7 +21,7 @@ type Progress struct {
 // NewProgress returns a status line that starts with label.
 func (p *Printer) NewProgress(label string) *Progress {
 	progress := &Progress{label: label}
-	if !p.Quiet && terminal.IsTerminal(p.Stderr) {
+	if !p.Quiet && IsTerminal(p.Stderr) {
 		progress.w = p.Stderr
 	}
 	return progress
@@ -46,7 +44,7 @@ func (p *Progress) Update(fraction float64, text string) {
 	}
 	line := Sanitize(p.label + "  " + text)
 	// Truncate the text, because a line that wraps cannot be redrawn in place.
-	if runes, width := []rune(line), terminal.Width(p.w); len(runes) >= width {
+	if runes, width := []rune(line), Width(p.w); len(runes) >= width {
 		line = string(runes[:max(width-2, 0)]) + "…"
 	}
 	fmt.Fprint(p.w, "\r\x1b[K"+line)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
@@ -49,11 +48,11 @@ func (l *List) Flush() error {
 	var err error
 	switch {
 	case !l.printer.JSON && l.count == 0:
-		if terminal.IsTerminal(l.printer.Stdout) { // scripts expect no output for an empty list
+		if IsTerminal(l.printer.Stdout) { // scripts expect no output for an empty list
 			l.printer.Infof("%s", l.EmptyMessage)
 		}
 	case !l.printer.JSON:
-		err = l.table.Write(l.printer.Stdout, terminal.Width(l.printer.Stdout))
+		err = l.table.Write(l.printer.Stdout, Width(l.printer.Stdout))
 	case l.count == 0:
 		_, err = fmt.Fprintln(l.printer.Stdout, "[]")
 	default:

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
@@ -25,7 +25,7 @@ func startChild(cmd proctree.Command) (*child, error) {
 	// Give the command the terminal if either stdin or stdout refers to it. Stdout counts because a
 	// pager reads from the terminal even if its stdin is a pipe.
 	for _, f := range []*os.File{os.Stdout, os.Stdin} {
-		if fd := int(f.Fd()); terminal.IsForeground(fd) {
+		if fd := int(f.Fd()); output.IsForeground(fd) {
 			cmd.Terminal, ttyFD = f, fd
 		}
 	}
@@ -71,8 +71,8 @@ func (c *child) suspend() (suspended bool) {
 // resume continues a suspended child. The child gets the terminal back if the shell continued the
 // job in the foreground.
 func (c *child) resume() {
-	if terminal.IsForeground(c.ttyFD) {
-		terminal.SetForeground(c.ttyFD, c.pid)
+	if output.IsForeground(c.ttyFD) {
+		output.SetForeground(c.ttyFD, c.pid)
 	}
 	c.Signal(syscall.SIGCONT)
 }
@@ -86,14 +86,14 @@ func (c *child) reclaimTerminal() {
 	group, err := unix.IoctlGetInt(c.ttyFD, unix.TIOCGPGRP)
 	shellGroup, shellErr := syscall.Getpgid(syscall.Getppid())
 	if err == nil && (shellErr != nil || group != shellGroup) {
-		terminal.SetForeground(c.ttyFD, syscall.Getpgrp())
+		output.SetForeground(c.ttyFD, syscall.Getpgrp())
 	}
 }
 
 // isCanonicalMode reports whether the child's terminal is in canonical (line) mode. Interactive
 // shells and line editors turn that mode off, and use Ctrl-C to discard the current input.
 func (c *child) isCanonicalMode() bool {
-	return c.ttyFD >= 0 && terminal.IsCanonical(c.ttyFD)
+	return c.ttyFD >= 0 && output.IsCanonical(c.ttyFD)
 }
 
 // ReapOrphans prevents zombie processes if lockd runs as PID 1, which inherits the orphans of a

@@ -1,4 +1,4 @@
-package terminal
+package output
 
 import "golang.org/x/sys/unix"
 

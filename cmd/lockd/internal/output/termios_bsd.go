@@ -1,6 +1,6 @@
 //go:build darwin || dragonfly || freebsd || netbsd || openbsd
 
-package terminal
+package output
 
 import "golang.org/x/sys/unix"
 

@@ -1,2 +1,0 @@
-// Package terminal detects terminals and controls their input mode and foreground process group.
-package terminal
