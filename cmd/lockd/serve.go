@@ -26,7 +26,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/installed"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/service"
-	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/platform/textfile"
@@ -245,19 +244,19 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 
 // notifyStartup reports the startup progress to systemd until the node is serving.
 func (d *daemon) notifyStartup(ctx context.Context, server *lockd.Server, serving <-chan struct{}) {
-	if os.Getenv(systemd.SocketVariable) == "" {
+	if os.Getenv(service.SocketVariable) == "" {
 		return
 	}
 	warned := false
 	notify := func(state string) bool {
-		err := systemd.Notify(state)
+		err := service.Notify(state)
 		if err != nil && !warned {
 			d.Log.Warn("failed to notify systemd", "error", err)
 			warned = true
 		}
 		return err == nil
 	}
-	s := systemd.Startup{
+	s := service.Startup{
 		Notify:    notify,
 		Listening: func() bool { return server.Addresses().Client != "" },
 		Status:    server.Status,

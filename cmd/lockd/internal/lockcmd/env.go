@@ -9,7 +9,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
-	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
+	"github.com/lockd/lockd/cmd/lockd/internal/service"
 )
 
 // commandEnv returns the inherited environment plus the variables that describe the lock.
@@ -39,7 +39,7 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 	}
 	env := MergeEnv(os.Environ(), vars)
 	if req.isService { // systemd accepts notifications only from lockd
-		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, systemd.SocketVariable+"=") })
+		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, service.SocketVariable+"=") })
 	}
 	return env
 }

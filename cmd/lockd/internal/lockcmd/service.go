@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/service"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
-	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
@@ -38,7 +38,7 @@ func startService(c *command.Context, election string) *serviceStatus {
 }
 
 func (s *serviceStatus) notify(state string) {
-	if err := systemd.Notify(state); err != nil {
+	if err := service.Notify(state); err != nil {
 		s.c.Warnf("notify systemd: %v", err)
 	}
 }

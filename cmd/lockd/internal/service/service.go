@@ -12,7 +12,6 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/lockd"
@@ -67,7 +66,7 @@ func (s *Service) LogWarnings(warnings []string) {
 
 // Notify sends a state to systemd and logs a failure.
 func (s *Service) Notify(state string) {
-	if err := systemd.Notify(state); err != nil {
+	if err := Notify(state); err != nil {
 		s.Log.Warn("failed to notify systemd", "error", err)
 	}
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package systemd
+package service
 
 import (
 	"context"
