@@ -13,6 +13,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -189,7 +190,7 @@ func runAccessCheck(_ context.Context, c *cmdContext) error {
 	}
 	file := c.Flags.String("access-file")
 	if file == "" {
-		if file, err = c.LocalAccessFile(); err != nil {
+		if file, err = localnode.From(c.Context).AccessFile(); err != nil {
 			return c.UsageErrorf("missing --access-file: %v", err)
 		}
 	}

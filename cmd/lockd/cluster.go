@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
@@ -72,7 +73,7 @@ lockd cluster members -o json`
 
 func (p *program) clusterCommand() *cli.Command {
 	adminCommand := func(name, usage, description string, kind lockd.CommandKind, hasForce bool) *cli.Command {
-		flags := []cli.Flag{httpFlag()}
+		flags := []cli.Flag{command.HTTPFlag()}
 		if hasForce {
 			flags = append(
 				flags,
@@ -109,7 +110,7 @@ without a change if the cluster already exists.
 
 Examples:
 lockd cluster init`,
-				Flags: []cli.Flag{httpFlag()}, Action: p.action(runClusterInit),
+				Flags: []cli.Flag{command.HTTPFlag()}, Action: p.action(runClusterInit),
 			},
 			clusterStatusCommand(p),
 			{
@@ -125,13 +126,13 @@ cluster after a restart.
 
 Examples:
 lockd cluster join n1:7402`,
-				Flags:  []cli.Flag{httpFlag()},
+				Flags:  []cli.Flag{command.HTTPFlag()},
 				Action: p.action(runClusterJoin),
 			},
 			{
 				Name: "members", Usage: "List the cluster members", UsageText: "lockd cluster members [flags]",
 				Description: membersHelp,
-				Flags:       []cli.Flag{httpFlag()}, Action: p.action(runClusterMembers),
+				Flags:       []cli.Flag{command.HTTPFlag()}, Action: p.action(runClusterMembers),
 			},
 			adminCommand("remove", "Remove a node from the cluster", removeHelp, lockd.CommandRemove, true),
 			adminCommand("promote", "Promote a learner to voter", promoteHelp, lockd.CommandPromote, false),
@@ -369,7 +370,7 @@ any session, lease or key. The command has no effect if there is no embargo.
 
 Examples:
 lockd cluster end-wait    # only after all old holders have stopped`,
-		Flags: []cli.Flag{httpFlag()},
+		Flags: []cli.Flag{command.HTTPFlag()},
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
 			if _, err := c.Args(); err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
@@ -27,7 +28,7 @@ node can respond. Exits with 1 if a node is unhealthy.
 Examples:
 lockd cluster health
 lockd -e n1,n2,n3 cluster health -o json`,
-		Flags:  []cli.Flag{httpFlag()},
+		Flags:  []cli.Flag{command.HTTPFlag()},
 		Action: p.action(runClusterHealth),
 	}
 }

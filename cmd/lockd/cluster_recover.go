@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/storage/nodestore"
@@ -46,7 +47,7 @@ Examples:
 # Only if a majority of the voters is permanently lost. Stop all nodes first.
 lockd cluster recover --data-dir /var/lib/lockd
 lockd cluster recover --config /etc/lockd/lockd.yaml --yes`,
-		Flags: append(config.Flags("data-dir", "token-floor", "no-wait"), configFlag(), embargoFlag(),
+		Flags: append(config.Flags("data-dir", "token-floor", "no-wait"), localnode.ConfigFlag(), embargoFlag(),
 			&cli.BoolFlag{Name: "yes", Usage: "Skip the confirmation prompt"}),
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
 			if _, err := c.Args(); err != nil {
@@ -64,7 +65,7 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 	if err := config.CheckDataDirSupport(); err != nil {
 		return err
 	}
-	settings, err := c.LoadSettings()
+	settings, err := localnode.From(c.Context).LoadSettings()
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
@@ -32,7 +33,7 @@ exit code.
 Examples:
 lockd cluster status
 lockd -e n1,n2,n3 cluster status -o json`,
-		Flags: []cli.Flag{httpFlag()}, Action: p.action(runClusterStatus),
+		Flags: []cli.Flag{command.HTTPFlag()}, Action: p.action(runClusterStatus),
 	}
 }
 

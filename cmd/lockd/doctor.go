@@ -11,10 +11,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/lockd"
@@ -40,7 +42,7 @@ lockd doctor --data-dir /var/lib/lockd --listen-raft n1:7401 \
 lockd -e n1,n2,n3 doctor -o json`
 
 func (p *program) doctorCommand() *cli.Command {
-	flags := append([]cli.Flag{httpFlag(), configFlag()}, config.Flags(
+	flags := append([]cli.Flag{command.HTTPFlag(), localnode.ConfigFlag()}, config.Flags(
 		"name", "cluster-name", "data-dir", "initial-cluster", "join", "bootstrap-expect",
 		"listen-client", "listen-raft", "listen-gossip", "listen-http",
 		"advertise-client", "advertise-raft", "advertise-gossip",
@@ -62,12 +64,12 @@ func runDoctor(ctx context.Context, c *cmdContext) error {
 	if _, err := c.Args(); err != nil {
 		return err
 	}
-	settings, err := c.LoadSettings()
+	settings, err := localnode.From(c.Context).LoadSettings()
 	if err != nil {
 		return err
 	}
 	report := &doctor.Report{}
-	unit, unitErr := c.InstalledUnit()
+	unit, unitErr := localnode.From(c.Context).InstalledUnit()
 	running, err := c.selectDoctorTarget(ctx, settings)
 	switch {
 	case err != nil:
@@ -158,7 +160,7 @@ func (c *cmdContext) selectDoctorTarget(ctx context.Context, settings *config.Co
 	c.admin.Probes = c.admin.ProbeAll(ctx, c.Endpoints(), c.Timeout())
 	listening := slices.ContainsFunc(c.admin.Probes, func(p adminclient.Probe) bool { return p.Connected })
 	switch {
-	case !running && (c.HasNodeSettings() || !listening):
+	case !running && (localnode.From(c.Context).HasNodeSettings() || !listening):
 		return false, nil
 	case running && hasSettingFlags && localNode.Err != nil:
 		return true, localNode.Err

@@ -9,21 +9,23 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/lockd"
 )
 
 func (p *program) healthCommand() *cli.Command {
 	flags := []cli.Flag{
-		httpFlag(),
+		command.HTTPFlag(),
 		&cli.BoolFlag{
 			Name:  "ready",
 			Usage: "Check readiness, not only liveness: also fail while the node is starting or has no leader",
 		},
-		configFlag(),
+		localnode.ConfigFlag(),
 	}
 	return &cli.Command{
 		Name:      "health",
@@ -57,7 +59,7 @@ func runHealth(ctx context.Context, c *cmdContext) error {
 	if _, err := c.Args(); err != nil {
 		return err
 	}
-	settings, err := c.LoadSettings()
+	settings, err := localnode.From(c.Context).LoadSettings()
 	if err != nil {
 		return err
 	}
@@ -105,7 +107,7 @@ func (c *cmdContext) selectHealthTarget(ctx context.Context, settings *config.Co
 // pass when the other nodes are down, and fail when the node itself is down. LOCKD_ENDPOINTS is
 // therefore used only if it names a cluster that has no member at the local address.
 func (c *cmdContext) shouldCheckLocalNode(ctx context.Context) bool {
-	if !c.Flags.IsSet("endpoints") || c.HasNodeSettings() {
+	if !c.Flags.IsSet("endpoints") || localnode.From(c.Context).HasNodeSettings() {
 		return true
 	}
 	probeTimeout := c.Timeout() / 4 // leaves time for the check itself

@@ -21,6 +21,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
@@ -28,7 +29,7 @@ import (
 // An installedHost is a working directory with the packaged units and an archive of "lockd setup".
 // No process listens at its default addresses.
 type installedHost struct {
-	command.Host
+	localnode.Host
 	t *testing.T
 }
 
@@ -82,7 +83,7 @@ func (h *installedHost) expect(args string, wantCode int, want string) {
 	h.t.Helper()
 	var output clitest.SyncBuffer
 	p := newProgram(os.Stdin, &output, &output)
-	p.Host = h.Host
+	p.FindLocalNode = h.Find
 	code := p.Run(h.t.Context(), strings.Fields(args))
 	text := strings.Join(strings.Fields(output.String()), " ")
 	if (code != wantCode && wantCode != anyCode) || !strings.Contains(text, want) {
@@ -103,7 +104,7 @@ func (h *installedHost) target(args ...string) (target string) {
 	p := command.NewProgram(func(p *command.Program) []*cli.Command {
 		return []*cli.Command{{Name: args[0], Action: p.Action(describe)}}
 	}, os.Stdin, io.Discard, h.t.Output())
-	p.Host = h.Host
+	p.FindLocalNode = h.Find
 	p.Run(h.t.Context(), args)
 	return target
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/lockd"
@@ -34,7 +35,7 @@ func (p *program) keyringCommand() *cli.Command {
 			Name:      name,
 			Usage:     usage,
 			UsageText: "lockd keyring " + name + " KEY-ID [flags]",
-			Flags:     []cli.Flag{httpFlag()},
+			Flags:     []cli.Flag{command.HTTPFlag()},
 			Description: "KEY-ID is an ID from lockd keyring list.\n\n" +
 				"Examples:\nlockd keyring " + name + " 1f2e3d4c5b6a7988",
 			Action: p.action(func(ctx context.Context, c *cmdContext) error {
@@ -69,7 +70,7 @@ func (p *program) keyringCommand() *cli.Command {
 			{
 				Name: "list", Usage: "List the keys of each node", UsageText: "lockd keyring list [flags]",
 				Description: "Shows key IDs only, never the keys themselves.\n\nExamples:\nlockd keyring list",
-				Flags:       []cli.Flag{httpFlag()}, Action: p.action(runKeyringList),
+				Flags:       []cli.Flag{command.HTTPFlag()}, Action: p.action(runKeyringList),
 			},
 			{
 				Name:      "install",
@@ -79,7 +80,7 @@ func (p *program) keyringCommand() *cli.Command {
 
 Examples:
 lockd keyring install < gossip.key`,
-				Flags:  []cli.Flag{httpFlag()},
+				Flags:  []cli.Flag{command.HTTPFlag()},
 				Action: p.action(runKeyringInstall),
 			},
 			keyCommand("use", "Make an installed key the primary key, used for encryption", lockd.KeyUse),

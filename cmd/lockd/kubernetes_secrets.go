@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/kuberecord"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 )
 
 const (
@@ -33,7 +34,7 @@ unless they exist, and waits until the pod has mounted its files. With
 Examples:
 lockd kubernetes-secrets lockd --namespace shop | kubectl create -f -`,
 		Flags: append(config.Flags("cluster-name", "data-dir", "tls-cert", "gossip-key-file", "access-file"),
-			configFlag(),
+			localnode.ConfigFlag(),
 			&cli.BoolFlag{Name: "gossip-only", Usage: "In a pod, create only the Secret NAME-generated-gossip"},
 			&cli.StringFlag{Name: "namespace", Usage: "Print the Secrets for an installation in `NAMESPACE`"}),
 		Action: p.action(runKubernetesSecrets),
@@ -45,7 +46,7 @@ func runKubernetesSecrets(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	settings, err := c.LoadSettings()
+	settings, err := localnode.From(c.Context).LoadSettings()
 	if err != nil {
 		return err
 	}

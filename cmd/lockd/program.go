@@ -10,6 +10,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/gatewaycmd"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/tlscmd"
 )
@@ -18,7 +19,9 @@ import (
 type program struct{ *command.Program }
 
 func newProgram(stdin *os.File, stdout, stderr io.Writer) *command.Program {
-	return command.NewProgram(commands, stdin, stdout, stderr)
+	p := command.NewProgram(commands, stdin, stdout, stderr)
+	p.FindLocalNode = localnode.Find
+	return p
 }
 
 // Command categories in the help.

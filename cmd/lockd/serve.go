@@ -24,6 +24,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/gatewaycmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/installed"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/service"
 	"github.com/lockd/lockd/internal/observability/telemetry"
@@ -63,7 +64,7 @@ func (p *program) serveCommand() *cli.Command {
 		},
 		&cli.BoolFlag{Name: "stop-at-eof", Usage: "With --dev, stop when standard input ends"},
 	}
-	for _, s := range command.OwnSettings() {
+	for _, s := range localnode.OwnSettings() {
 		flags = append(flags, s.Flag(defaults))
 	}
 	return &cli.Command{
@@ -98,7 +99,7 @@ func runServe(ctx context.Context, c *command.Context) error {
 		c.DeferredWarnings = new([]string) // for the log, whose format is not known yet
 	}
 	var err error
-	if d.settings, err = c.LoadSettings(); err != nil {
+	if d.settings, err = localnode.From(c).LoadSettings(); err != nil {
 		return exit.Join([]error{err, d.settings.CheckFiles()})
 	}
 	if c.Flags.Bool("stop-at-eof") && !d.settings.Dev {
@@ -127,10 +128,10 @@ func runServe(ctx context.Context, c *command.Context) error {
 // checkInstalledGateway checks the settings of the host's gateway, if the command checks
 // the host's installed node.
 func checkInstalledGateway(ctx context.Context, c *command.Context) error {
-	if unit, _ := c.InstalledUnit(); unit == nil { // LoadSettings has reported the error
+	if unit, _ := localnode.From(c).InstalledUnit(); unit == nil { // LoadSettings has reported the error
 		return nil
 	}
-	notices, err := gatewaycmd.CheckInstalled(ctx, c.Host.Root)
+	notices, err := gatewaycmd.CheckInstalled(ctx, localnode.From(c).Host.Root)
 	for _, notice := range notices {
 		c.Warnf("%s: %s", installed.Gateway, notice)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/grouprestore"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
@@ -58,7 +59,7 @@ lockd snapshot restore lockd.snap --name n1 --data-dir /var/lib/lockd
 lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 		Flags: append(
 			config.Flags("name", "cluster-name", "data-dir", "initial-cluster", "token-floor", "no-wait"),
-			configFlag(),
+			localnode.ConfigFlag(),
 			embargoFlag(),
 			&cli.BoolFlag{
 				Name: "replace",
@@ -279,7 +280,7 @@ func (c *cmdContext) warnAboutKeysWithoutExpiry(count int) {
 }
 
 func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {
-	settings, err := c.LoadSettings()
+	settings, err := localnode.From(c.Context).LoadSettings()
 	if err != nil {
 		return opts, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
@@ -47,7 +48,7 @@ lockd snapshot save lockd.snap -e n1,n2,n3
 lockd snapshot save --keep 24 /var/backups/lockd
 lockd snapshot save survivor.snap --stale --http n1:7403`,
 		Flags: []cli.Flag{
-			httpFlag(), &cli.BoolFlag{Name: "stale", Usage: "Save the node's local state, even if it is outdated"},
+			command.HTTPFlag(), &cli.BoolFlag{Name: "stale", Usage: "Save the node's local state, even if it is outdated"},
 			&cli.IntFlag{Name: "keep", Usage: "Save into a directory, and keep the last `N` snapshots there"},
 		},
 		Action: p.action(runSnapshotSave),

@@ -3,6 +3,7 @@ package clitest
 import (
 	"bytes"
 	"context"
+	"io"
 	"os"
 	"os/signal"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 )
 
 // EnvRunMain is the environment variable that makes the test binary run as lockd, so that tests can
@@ -26,10 +28,17 @@ func RunAsProgram(main func()) {
 	}
 }
 
+// NewProgram returns a lockd with the given commands, which looks for the local node as lockd does.
+func NewProgram(commands command.Commands, stdin *os.File, stdout, stderr io.Writer) *command.Program {
+	p := command.NewProgram(commands, stdin, stdout, stderr)
+	p.FindLocalNode = localnode.Find
+	return p
+}
+
 // Main implements TestMain for a package whose tests start a lockd with the given commands.
 func Main(m *testing.M, commands command.Commands) {
 	RunAsProgram(func() {
-		p := command.NewProgram(commands, os.Stdin, os.Stdout, os.Stderr)
+		p := NewProgram(commands, os.Stdin, os.Stdout, os.Stderr)
 		os.Exit(p.Run(context.Background(), os.Args[1:]))
 	})
 	Isolate()
@@ -83,6 +92,6 @@ func (s *SyncBuffer) String() string {
 func RunInProcess(t *testing.T, commands command.Commands, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	var outBuf, errBuf SyncBuffer
-	code = command.NewProgram(commands, os.Stdin, &outBuf, &errBuf).Run(t.Context(), args)
+	code = NewProgram(commands, os.Stdin, &outBuf, &errBuf).Run(t.Context(), args)
 	return outBuf.String(), errBuf.String(), code
 }

@@ -105,12 +105,13 @@ func (c *Context) tlsConfig() (*tls.Config, error) {
 	ca := c.Flags.String("cacert")
 	cert := c.Flags.String("cert")
 	key := c.Flags.String("key")
+	_, localTLS := c.LocalNode().Target()
 	if !c.Flags.Bool("tls") && ca == "" && cert == "" {
-		return c.local.tls.Clone(), nil
+		return localTLS.Clone(), nil
 	}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: c.Flags.String("server-name")}
-	if c.local.tls != nil {
-		cfg = c.local.tls.Clone()
+	if localTLS != nil {
+		cfg = localTLS.Clone()
 	}
 	if ca != "" {
 		pem, err := textfile.ReadPEM(ca)
@@ -177,12 +178,13 @@ const CloseTimeout = 3 * time.Second
 
 // NewAdminClient returns a client for the nodes' HTTP ports. It does not use the network.
 func (c *Context) NewAdminClient() *adminclient.Client {
+	localAddress, _ := c.LocalNode().Target()
 	return &adminclient.Client{
 		Endpoints: adminclient.Flag[[]string]{
 			Value: c.Endpoints(), IsSet: c.Flags.IsSet("endpoints"), OnCommandLine: c.IsOnCommandLine("endpoints"),
 		},
 		HTTP: adminclient.Flag[string]{
-			Value: cmp.Or(c.local.address, c.Flags.String("http")),
+			Value: cmp.Or(localAddress, c.Flags.String("http")),
 			IsSet: c.Flags.IsSet("http"), OnCommandLine: c.IsOnCommandLine("http"),
 		},
 		Timeout:       c.Timeout(),
@@ -202,7 +204,7 @@ func (c *Context) NewAdminClient() *adminclient.Client {
 // command needs no flags. Paths are made absolute, because the command may change directory.
 func (c *Context) SecurityEnv() []string {
 	var vars []string
-	for _, f := range globalFlags() {
+	for _, f := range GlobalFlags() {
 		switch f := f.(type) {
 		case *cli.StringFlag:
 			if f.Category != securityCategory || !c.Flags.IsSet(f.Name) {

@@ -2,16 +2,14 @@ package command
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
@@ -31,7 +29,7 @@ type Context struct {
 	// DeferredWarnings collects the messages of Warnf, if it is not nil.
 	DeferredWarnings *[]string
 
-	local localNode // zero unless the command applies to the local node
+	local LocalNode // nil if the program does not look for one
 }
 
 // Path returns the names of the running command and its parents, outermost first.
@@ -71,14 +69,17 @@ func (p *Program) RawAction(run func(context.Context, *Context) error) cli.Actio
 		default:
 			return c.UsageErrorf("invalid output format %q (use table or json)", format)
 		}
-		// A command that reads node settings checks its input in LoadSettings.
-		if !c.hasFlag("config") {
-			if err := c.checkInput(nil); err != nil {
+		// A command that reads node settings calls CheckInput once it has loaded them.
+		if !c.HasFlag("config") {
+			if err := c.CheckInput(nil); err != nil {
 				return c.UsageErrorf("%v", err)
 			}
 		}
-		if err := c.findLocalNode(flags.Context); err != nil {
-			return err
+		if p.FindLocalNode != nil {
+			var err error
+			if c.local, err = p.FindLocalNode(flags.Context, c); err != nil {
+				return err
+			}
 		}
 		return c.ExplainError(flags.Context, run(flags.Context, c))
 	}
@@ -139,29 +140,7 @@ func (c *Context) IsOnCommandLine(name string) bool {
 	return slices.Contains(c.Line.FlagNames(), name)
 }
 
-// LoadSettings loads the node settings from --config, the environment and the command's flags, or
-// from the installed node. It then calls checkInput, which depends on them. After an error, the
-// settings are incomplete but not nil.
-func (c *Context) LoadSettings() (*config.Config, error) {
-	settings, err := c.nodeSettings()
-	if err := errors.Join(err, c.checkInput(settings)); err != nil {
-		return settings, c.UsageErrorf("%v", err)
-	}
-	return settings, nil
-}
-
-// OwnSettings returns the node settings that are not also global flags, which clients use too.
-func OwnSettings() []config.Setting {
-	var globals []string
-	for _, f := range globalFlags() {
-		globals = append(globals, f.Names()...) // once per flag, because Names runs a regular expression
-	}
-	return slices.DeleteFunc(config.Settings(), func(s config.Setting) bool { return slices.Contains(globals, s.Name) })
-}
-
-// HasNodeSettings reports whether the command line or the environment configures a node.
-func (c *Context) HasNodeSettings() bool {
-	return c.Flags.IsSet("config") || slices.ContainsFunc(OwnSettings(), func(s config.Setting) bool {
-		return c.IsOnCommandLine(s.Name) || os.Getenv(s.EnvVar()) != ""
-	})
+// HasFlag reports whether the running command defines the named flag.
+func (c *Context) HasFlag(name string) bool {
+	return cmdline.Lookup(c.Flags.Command.Flags, name) != nil
 }

@@ -3,30 +3,34 @@ package command
 import (
 	"fmt"
 
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 )
 
-const defaultEndpoint = "127.0.0.1:" + cmdline.DefaultPort
+// DefaultEndpoint is the default of --endpoints.
+const DefaultEndpoint = "127.0.0.1:" + cmdline.DefaultPort
 
 // Endpoints returns the endpoints as host:port.
 func (c *Context) Endpoints() []string {
-	if c.local.address != "" && !c.hasFlag("http") {
-		return []string{c.local.address}
+	if address, _ := c.LocalNode().Target(); address != "" && !c.HasFlag("http") {
+		return []string{address}
 	}
 	// checkEndpoints has rejected an invalid or empty list, unless the command does not use it.
 	endpoints, _, _ := cmdline.ParseEndpoints(c.Flags.StringSlice("endpoints"))
 	if len(endpoints) == 0 {
-		return []string{defaultEndpoint}
+		return []string{DefaultEndpoint}
 	}
 	return endpoints
 }
 
 // checkEndpoints validates --endpoints, and sets --tls if an endpoint requires it.
-func (c *Context) checkEndpoints() error {
+func (c *Context) checkEndpoints(settings *NodeSettings) error {
 	source := c.FlagSource("endpoints")
 	endpoints, isTLS, err := cmdline.ParseEndpoints(c.Flags.StringSlice("endpoints"))
 	switch {
-	case len(endpoints) == 0 && c.ignoresEndpoints():
+	case len(endpoints) == 0 && c.ignoresEndpoints(settings):
 		return nil
 	case err != nil:
 		return fmt.Errorf("%s: %w", source, err)
@@ -41,7 +45,15 @@ func (c *Context) checkEndpoints() error {
 }
 
 // ignoresEndpoints reports whether another address takes precedence over the endpoints.
-func (c *Context) ignoresEndpoints() bool {
-	hasOtherAddress := c.Flags.IsSet("http") || (c.IsOneOf("health") && c.HasNodeSettings())
+func (c *Context) ignoresEndpoints(settings *NodeSettings) bool {
+	hasOtherAddress := c.Flags.IsSet("http") || (settings != nil && settings.ReplacesEndpoints)
 	return c.IsOnCommandLine("http") || (hasOtherAddress && !c.IsOnCommandLine("endpoints"))
+}
+
+// HTTPFlag returns the --http flag of the commands that use a node's HTTP port.
+func HTTPFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: "http", EnvVars: []string{"LOCKD_HTTP"}, Value: "127.0.0.1:" + adminclient.DefaultHTTPPort,
+		Usage: "Use the node whose HTTP address is `HOST:PORT` instead of --endpoints. Add https:// to require TLS",
+	}
 }

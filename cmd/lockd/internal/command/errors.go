@@ -26,7 +26,7 @@ const (
 // no node was available, it probes each endpoint. Other errors, including nil, are returned
 // unchanged.
 func (c *Context) ExplainError(ctx context.Context, err error) error {
-	return c.withLocalHint(c.withIdentityHint(c.DiagnoseError(ctx, err)))
+	return c.LocalNode().WithHint(c.withIdentityHint(c.DiagnoseError(ctx, err)))
 }
 
 // withIdentityHint corrects the hint of an authentication error. The default hint advises passing a
@@ -52,7 +52,7 @@ func (c *Context) withIdentityHint(err error) error {
 // has not set up a cluster yet.
 func (c *Context) DiagnoseError(ctx context.Context, err error) error {
 	err = c.findCause(ctx, err)
-	if c.Flags.IsSet("endpoints") || (c.local.unit != nil && c.local.isInUse()) {
+	if c.Flags.IsSet("endpoints") || c.LocalNode().IsInstalled() {
 		return err
 	}
 	return diagnose.WithDevHint(err)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
-	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/platform/textfile"
@@ -53,6 +52,9 @@ func (c *Context) IsOneOf(commands ...string) bool {
 	return slices.ContainsFunc(commands, func(name string) bool { return strings.HasPrefix(path, name+" ") })
 }
 
+// IsOffline reports whether the running command works without connecting to a cluster.
+func (c *Context) IsOffline() bool { return c.IsOneOf(offlineCommands...) }
+
 // ignoresFlag reports whether the running command accepts a global flag without using it.
 func (c *Context) ignoresFlag(name string) bool {
 	switch name {
@@ -61,9 +63,9 @@ func (c *Context) ignoresFlag(name string) bool {
 	case "quiet", "verbose":
 		return false
 	case "insecure":
-		return c.IsOneOf(offlineCommands...) && !c.IsOneOf("serve", "gateway kubeconfig")
+		return c.IsOffline() && !c.IsOneOf("serve", "gateway kubeconfig")
 	default:
-		return c.IsOneOf(offlineCommands...) && cmdline.Lookup(c.Flags.App.Flags, name) != nil
+		return c.IsOffline() && cmdline.Lookup(c.Flags.App.Flags, name) != nil
 	}
 }
 
@@ -93,49 +95,45 @@ func (c *Context) warnHarmlessf(format string, args ...any) {
 	}
 }
 
-// checkInput checks the command line and the environment, and returns all errors together. settings
+// NodeSettings describes the node settings of a command, as far as [Context.CheckInput] depends on
+// them.
+type NodeSettings struct {
+	IsSet             func(name string) bool // reports whether a setting has a value from any source
+	Warnings          []string               // about settings that are valid but may be unintended
+	ReplacesEndpoints bool                   // the settings select the node to connect to
+	UnitVariables     map[string]string      // checked in addition to the variables of this process
+	UsedDataDir       string                 // of a node that has run before and is to start again, or ""
+}
+
+// CheckInput checks the command line and the environment, and returns all errors together. settings
 // is nil if the command does not read node settings.
-func (c *Context) checkInput(settings *config.Config) error {
+func (c *Context) CheckInput(settings *NodeSettings) error {
 	if c.IsOneOf("complete") { // the shell would print messages in the middle of the prompt
 		return nil
 	}
 	for _, notice := range c.Line.Notices() {
 		c.warnHarmlessf("%s", notice)
 	}
-	if settings != nil && !c.IsOneOf("health") {
-		c.warnAboutSettings(settings)
+	if settings != nil {
+		for _, warning := range settings.Warnings {
+			c.Warnf("%s", warning)
+		}
 	}
 	errs := slices.Concat(c.checkValues(settings), c.checkIgnoredFlags())
-	if !c.IsOneOf(offlineCommands...) {
-		errs = append(errs, c.checkIdentity(), c.checkEndpoints(), c.checkTLSFlags())
+	if !c.IsOffline() {
+		errs = append(errs, c.checkIdentity(), c.checkEndpoints(settings), c.checkTLSFlags())
 	}
 	errs = append(errs, c.checkEnvironment(settings)...) // after checkEndpoints, which may set --tls
 	return errors.Join(errs...)
 }
 
-func (c *Context) warnAboutSettings(settings *config.Config) {
-	for _, warning := range settings.Warnings() {
-		c.Warnf("%s", warning)
-	}
-	// This is not an error, because a node may share its variables with the clients on its host, and
-	// because "require" is also the mode that --check-config prints as the default.
-	requiresTLS := settings.IsSet("tls-mode") && settings.TLSMode == "require"
-	if c.IsOneOf("serve") && settings.TLSCert == "" && (requiresTLS || c.IsEnabled("tls") || c.IsEnabled("cert")) {
-		c.Warnf("this node does not use TLS, because tls_cert is not set")
-	}
-	if c.IsOneOf("serve") && c.Flags.Bool("check-config") && settings.RestrictsRemoteHTTP() {
-		c.Warnf("without access rules, HTTP requests that are not local can use only /health, /ready and /metrics, " +
-			"unless they have a client certificate or the node has LOCKD_INSECURE=true; see docs/security.md")
-	}
-}
-
 // checkValues rejects the paths and addresses that are probably not what the user meant. Package
 // config checks those that are node settings.
-func (c *Context) checkValues(settings *config.Config) (errs []error) {
+func (c *Context) checkValues(settings *NodeSettings) (errs []error) {
 	for _, f := range c.Line.Flags() {
 		name, kind := f.Names()[0], cmdline.KindOf(f)
 		isSetting := settings != nil && (name == "config" || settings.IsSet(name))
-		isUnused := c.ignoresFlag(name) || (name == "endpoints" && c.ignoresEndpoints())
+		isUnused := c.ignoresFlag(name) || (name == "endpoints" && c.ignoresEndpoints(settings))
 		if kind == cmdline.KindOther || isSetting || isUnused || !c.Flags.IsSet(name) {
 			continue
 		}
@@ -203,17 +201,17 @@ func (c *Context) checkTLSFlags() error {
 
 // checkEnvironment reports the LOCKD_* variables that lockd does not read. Most of them are only
 // warnings, because scripts have variables of their own, such as LOCKD_BIN.
-func (c *Context) checkEnvironment(settings *config.Config) (errs []error) {
+func (c *Context) checkEnvironment(settings *NodeSettings) (errs []error) {
 	flags := slices.DeleteFunc(c.Line.Flags(), func(f cli.Flag) bool { return c.ignoresFlag(f.Names()[0]) })
 	environ := os.Environ()
-	var unit config.Environment
-	if c.IsOneOf("serve") && c.local.unit != nil { // --check-config must fail if the unit would
-		unit = c.local.unit.Environment
+	var unit map[string]string
+	if settings != nil {
+		unit = settings.UnitVariables
 	}
-	for _, name := range slices.Sorted(maps.Keys(unit.Variables)) {
-		environ = append(environ, name+"="+unit.Get(name))
+	for _, name := range slices.Sorted(maps.Keys(unit)) {
+		environ = append(environ, name+"="+unit[name])
 	}
-	getenv := func(name string) string { return cmp.Or(os.Getenv(name), unit.Get(name)) }
+	getenv := func(name string) string { return cmp.Or(os.Getenv(name), unit[name]) }
 	for _, v := range cmdline.UnknownVariables(environ, c.Flags.App, flags) {
 		if c.mayBeIntended(v.Flag) && c.changesResult(v, getenv) {
 			errs = append(errs, errors.New(v.String()))
@@ -221,9 +219,9 @@ func (c *Context) checkEnvironment(settings *config.Config) (errs []error) {
 			c.warnHarmlessf("%s", v)
 		}
 	}
-	if len(errs) > 0 && c.IsOneOf("serve") && !settings.IsNewNode() {
+	if len(errs) > 0 && settings != nil && settings.UsedDataDir != "" {
 		errs = append(errs, fmt.Errorf("this node has run without such variables, so remove them "+
-			"to keep its settings and its data in %s", settings.DataDir))
+			"to keep its settings and its data in %s", settings.UsedDataDir))
 	}
 	return errs
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -27,7 +26,9 @@ type Program struct {
 	Stdin   *os.File
 	Version string       // version of the binary, for logs and traces
 	Line    cmdline.Line // set by Run
-	Host    Host
+	// FindLocalNode is called before the action of a command. If it is nil, commands ignore the
+	// node on this host.
+	FindLocalNode func(context.Context, *Context) (LocalNode, error)
 
 	commands Commands
 }
@@ -39,7 +40,7 @@ type Commands func(p *Program) []*cli.Command
 func NewProgram(commands Commands, stdin *os.File, stdout, stderr io.Writer) *Program {
 	return &Program{
 		Stdout: stdout, Stderr: stderr, Stdin: stdin,
-		Version: buildinfo.Read().Version, Host: Host{Dial: new(net.Dialer).DialContext}, commands: commands,
+		Version: buildinfo.Read().Version, commands: commands,
 	}
 }
 
@@ -114,7 +115,7 @@ Examples:
 lockd serve --dev                          # start an in-memory node
 lockd lock jobs/nightly -- ./nightly.sh    # run a command under a lock
 lockd show jobs/nightly                    # list holders and waiters`,
-		Flags:    globalFlags(),
+		Flags:    GlobalFlags(),
 		Commands: p.commands(p),
 		HideHelp: true, HideVersion: true,
 		Reader: p.Stdin, Writer: p.Stdout, ErrWriter: p.Stderr,
@@ -153,12 +154,13 @@ func commandPath(flags *cli.Context) []string {
 	return path
 }
 
-func globalFlags() []cli.Flag {
+// GlobalFlags returns the flags that every command accepts.
+func GlobalFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{
 			Name: "endpoints", Aliases: []string{"e"}, EnvVars: []string{"LOCKD_ENDPOINTS"},
 			Usage: "Client addresses of one or more nodes, `HOST:PORT`,...",
-			Value: cli.NewStringSlice(defaultEndpoint),
+			Value: cli.NewStringSlice(DefaultEndpoint),
 		},
 		&cli.StringFlag{
 			Name: "prefer", EnvVars: []string{"LOCKD_PREFER"}, Value: string(client.PreferLeader),

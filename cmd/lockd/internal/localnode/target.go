@@ -1,4 +1,4 @@
-package command
+package localnode
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
@@ -34,12 +34,8 @@ var operatorCommands = []string{
 // defaultProbeTimeout limits the check for another process at a default address.
 const defaultProbeTimeout = time.Second
 
-// A Host is the machine on which commands look for the local node. Tests substitute their own.
-type Host struct {
-	Root string // prefix of the directories of systemd units
-	// Dial connects to a default address, to check whether it is in use.
-	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-}
+// Target implements [command.LocalNode].
+func (c *Context) Target() (string, *tls.Config) { return c.local.address, c.local.tls }
 
 // hasTarget reports whether the user has chosen the address to connect to.
 func (c *Context) hasTarget() bool { return c.Flags.IsSet("endpoints") || c.Flags.IsSet("http") }
@@ -51,8 +47,8 @@ func (c *Context) targetLocalNode(ctx context.Context) error {
 		return nil
 	}
 	isGateway := c.IsOneOf("health") && c.substituteGateway(node)
-	listen, defaultAddress := node.settings.ListenClient, defaultEndpoint
-	if c.hasFlag("http") {
+	listen, defaultAddress := node.settings.ListenClient, command.DefaultEndpoint
+	if c.HasFlag("http") {
 		listen, defaultAddress = node.settings.ListenHTTP, lockd.DefaultListenHTTP
 	}
 	if listen != lockd.Off {
@@ -61,7 +57,7 @@ func (c *Context) targetLocalNode(ctx context.Context) error {
 	}
 	// Probes and scheduled backups in a node's environment must never reach another node.
 	isBackup := c.Flags.IsSet("keep")
-	isPinned := node.unit == nil && (c.hasFlag("config") || isBackup)
+	isPinned := node.unit == nil && (c.HasFlag("config") || isBackup)
 	switch {
 	case !isPinned && c.isUsedByOther(ctx, defaultAddress, listen, node.tls):
 		c.Noticef("using the process at %s; the settings on this host have the address %s", defaultAddress, listen)
@@ -101,7 +97,7 @@ func (c *Context) substituteGateway(node localNode) bool {
 func (c *Context) isUsedByOther(ctx context.Context, address, listen string, cfg *tls.Config) bool {
 	isOwn := netaddr.Port(listen) == netaddr.Port(address) &&
 		slices.Contains([]string{"", "0.0.0.0", "::", "localhost", netaddr.Host(address)}, netaddr.Host(listen))
-	if isOwn && (cfg == nil || c.hasFlag("http")) {
+	if isOwn && (cfg == nil || c.HasFlag("http")) {
 		return false // the settings work for any process, because a loopback port may lack TLS
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultProbeTimeout)
@@ -171,9 +167,9 @@ func trustNode(s *config.Config) (*tls.Config, error) {
 	return cfg, nil
 }
 
-// withLocalHint adds advice to the error of a command for which the user has chosen no address.
-func (c *Context) withLocalHint(err error) error {
-	if err == nil || c.hasTarget() || c.IsOneOf(offlineCommands...) {
+// WithHint adds advice to the error of a command for which the user has chosen no address.
+func (c *Context) WithHint(err error) error {
+	if err == nil || c.hasTarget() || c.IsOffline() {
 		return err
 	}
 	code, hint := exit.Status(err)
@@ -202,13 +198,13 @@ func (c *Context) localAdvice(isDown bool) string {
 		return ""
 	case node.settings != nil && node.address == "":
 		return "the local node has no HTTP port: listen_http is off"
-	case node.unit != nil && node.isInUse():
+	case c.IsInstalled():
 		return "to see the state of the node on this host, run: systemctl status lockd"
 	case node.settings != nil:
 		return ""
 	}
 	s := c.readInstalledNode(nil).settings
-	if s == nil || netaddr.Dialable(s.ListenClient) == defaultEndpoint {
+	if s == nil || netaddr.Dialable(s.ListenClient) == command.DefaultEndpoint {
 		return ""
 	}
 	return "to use the node on this host, pass -e " + netaddr.Dialable(s.ListenClient)
