@@ -86,8 +86,8 @@ func (d *daemon) checkUnprivileged() error {
 			return fmt.Errorf("port %d is privileged", port)
 		}
 	}
-	if s.Audit != audit.Stderr {
-		if err := checkWritable(s.Audit); err != nil {
+	if s.AuditFile != audit.Stderr {
+		if err := checkWritable(s.AuditFile); err != nil {
 			return err
 		}
 	}

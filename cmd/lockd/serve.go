@@ -313,10 +313,10 @@ const auditReopenTimeout = time.Second
 
 // openAudit opens the audit log, if one is configured, and connects it to the node.
 func (d *daemon) openAudit(cfg *lockd.Config, t *telemetry.Telemetry) (err error) {
-	if d.settings.Audit == "" {
+	if d.settings.AuditFile == "" {
 		return nil
 	}
-	if d.audit, err = audit.Open(d.settings.Audit); err != nil {
+	if d.audit, err = audit.Open(d.settings.AuditFile); err != nil {
 		return fmt.Errorf("open audit log: %w", err)
 	}
 	cfg.Audit = func(r lockd.AuditRecord) { d.audit.Write(r) }

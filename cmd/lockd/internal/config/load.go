@@ -128,7 +128,7 @@ func (c *Config) normalize() (errs []error) {
 		}
 	}
 	if c.sources["min-free"] == "" {
-		c.MinFree = Size(lockd.DefaultMinFreeFor(c.DataDir))
+		c.MinFree = lockd.DefaultMinFreeFor(c.DataDir)
 	}
 	return errs
 }

@@ -8,13 +8,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/kuberecord"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/membership"
 )
 
 // Node returns the validated node configuration and its certificates. Any error is a usage error.
@@ -77,59 +75,11 @@ func UseSettingNames(err error) error {
 // ServerConfig converts the settings to a lockd.Config, without loading certificates or calling
 // Validate.
 func (c *Config) ServerConfig() (lockd.Config, error) {
-	cfg := lockd.Config{
-		Name:              c.Name,
-		ClusterName:       c.ClusterName,
-		DataDir:           c.DataDir,
-		Memory:            c.Dev,
-		ListenClient:      c.ListenClient,
-		ListenRaft:        c.ListenRaft,
-		ListenHTTP:        c.ListenHTTP,
-		AdvertiseClient:   c.AdvertiseClient,
-		AdvertiseRaft:     c.AdvertiseRaft,
-		Join:              c.Join,
-		BootstrapExpect:   c.BootstrapExpect,
-		BootstrapFile:     c.BootstrapFile,
-		NonVoter:          c.NonVoter,
-		DeclaredSize:      c.DeclaredSize,
-		ReplaceAfter:      c.ReplaceAfter,
-		LeaveOnTerminate:  c.LeaveOnTerminate,
-		ProtectQuorum:     c.ProtectQuorum,
-		Zone:              c.Zone,
-		PreferredLeaders:  c.PreferredLeaders,
-		ListenGossip:      c.ListenGossip,
-		AdvertiseGossip:   c.AdvertiseGossip,
-		GossipProfile:     membership.Profile(c.GossipProfile),
-		Pprof:             c.Pprof,
-		LockClasses:       c.LockClasses,
-		JobPrefixes:       c.JobPrefixes,
-		MinFree:           cmp.Or(uint64(c.MinFree), 1), // lockd.Config treats 0 as the default
-		TokenFloor:        c.TokenFloor,
-		NoWait:            c.NoWait,
-		Insecure:          c.Insecure,
-		AccessFile:        c.AccessFile,
-		NoLoopbackTrust:   c.NoLoopbackTrust,
-		HTTPPublicURLs:    c.HTTPPublicURLs,
-		TLSMode:           lockd.TLSMode(c.TLSMode),
-		MaxClusterVersion: c.MaxClusterVersion,
-		MaxState:          uint64(c.MaxState),
-		HistoryRetention:  time.Duration(c.HistoryRetention),
-		HistoryMaxSize:    uint64(c.HistoryMaxSize),
-		DrainTimeout:      cmp.Or(c.DrainTimeout, 1), // lockd.Config treats 0 as the default
-		Heartbeat:         time.Duration(c.Heartbeat),
-		ElectionTimeout:   time.Duration(c.ElectionTimeout),
-		NoFailureHints:    c.NoFailureHints,
-		Relay:             lockd.Relay(c.Relay),
-		Limits: lockd.Limits{
-			Connections:  c.MaxConnections,
-			InFlight:     c.MaxInFlight,
-			QueueBytes:   int(c.MaxQueue),
-			HelloTimeout: c.HelloTimeout,
-			WriteTimeout: c.WriteTimeout,
-			BodyTimeout:  c.BodyTimeout,
-			IdleTimeout:  c.IdleTimeout,
-		},
-	}
+	cfg := c.Config
+	cfg.Memory = c.Dev
+	cfg.Limits.QueueBytes = int(c.MaxQueue)
+	// For these two fields, lockd.Config treats 0 as the default.
+	cfg.MinFree, cfg.DrainTimeout = cmp.Or(c.MinFree, 1), cmp.Or(c.DrainTimeout, 1)
 	if c.Dev && c.sources["data-dir"] == "" {
 		cfg.DataDir = ""
 	}

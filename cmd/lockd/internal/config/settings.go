@@ -11,60 +11,24 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// Values holds the value of every node setting. See [Settings] for the meaning of each field.
+// Values holds the value of every node setting. See [Settings] for the meaning of each.
+//
+// Most settings are parsed directly into the node's configuration. That configuration is incomplete
+// until [Config.ServerConfig] or [Config.Node] has added the other fields.
 type Values struct {
-	Dev            bool
-	Name           string
-	ClusterName    string
-	DataDir        string
-	InitialCluster []string
+	lockd.Config
 
-	Join              []string
-	BootstrapExpect   int
-	NonVoter          bool
-	DeclaredSize      int
-	MaxClusterVersion uint64
-	MaxState          Size
-	ReplaceAfter      time.Duration
-	LeaveOnTerminate  bool
-	ProtectQuorum     bool
-	BootstrapFile     string
-	BootstrapRecord   string
-	Zone              string
-	PreferredLeaders  []string
+	// ServerConfig converts these settings. The first two hide the fields that they become.
+	InitialCluster  []string
+	BootstrapRecord string
+	Dev             bool
+	GossipKeyFile   string
+	MaxQueue        Size
 
-	ListenClient, ListenRaft, ListenGossip, ListenHTTP string
-	AdvertiseClient, AdvertiseRaft, AdvertiseGossip    string
-	GossipKeyFile, GossipProfile                       string
-
-	Insecure                            bool
+	// These settings configure the process that runs the node.
 	TLSCert, TLSKey, TLSCA, TLSClientCA string
-	TLSMode                             string
-	AccessFile                          string
-	NoLoopbackTrust                     bool
-	HTTPPublicURLs                      []string
-
-	LogLevel, LogFormat string
-	Audit               string
-	Pprof               bool
-	LockClasses         []string
-	JobPrefixes         []string
-
-	HistoryRetention Retention
-	HistoryMaxSize   Size
-
-	MinFree         Size
-	TokenFloor      uint64
-	NoWait          bool
-	DrainTimeout    time.Duration
-	Heartbeat       Interval
-	ElectionTimeout Interval
-	NoFailureHints  bool
-	Relay           string
-
-	MaxConnections, MaxInFlight                          int
-	MaxQueue                                             Size
-	HelloTimeout, WriteTimeout, BodyTimeout, IdleTimeout time.Duration
+	LogLevel, LogFormat                 string
+	AuditFile                           string
 }
 
 const defaultDataDir = "lockd-data"
@@ -80,23 +44,25 @@ func Defaults() *Values {
 		ListenHTTP:       lockd.DefaultListenHTTP,
 		LogLevel:         "info",
 		LogFormat:        "text",
-		TLSMode:          string(lockd.TLSRequire),
+		TLSMode:          lockd.TLSRequire,
 		ListenGossip:     lockd.DefaultListenGossip,
-		GossipProfile:    string(membership.Default),
+		GossipProfile:    membership.Default,
 		ReplaceAfter:     lockd.DefaultReplaceAfter,
 		MinFree:          lockd.DefaultMinFree,
-		HistoryRetention: Retention(lockd.DefaultHistoryRetention),
+		HistoryRetention: lockd.DefaultHistoryRetention,
 		DrainTimeout:     lockd.DefaultDrainTimeout,
-		Heartbeat:        Interval(lockd.DefaultHeartbeat),
-		ElectionTimeout:  Interval(lockd.DefaultElection),
-		Relay:            string(lockd.RelayAuto),
-		MaxConnections:   20_000,
-		MaxInFlight:      1024,
+		Heartbeat:        lockd.DefaultHeartbeat,
+		ElectionTimeout:  lockd.DefaultElection,
+		Relay:            lockd.RelayAuto,
 		MaxQueue:         4 << 20,
-		HelloTimeout:     5 * time.Second,
-		WriteTimeout:     10 * time.Second,
-		BodyTimeout:      10 * time.Second,
-		IdleTimeout:      30 * time.Minute,
+		Limits: lockd.Limits{
+			Connections:  20_000,
+			InFlight:     1024,
+			HelloTimeout: 5 * time.Second,
+			WriteTimeout: 10 * time.Second,
+			BodyTimeout:  10 * time.Second,
+			IdleTimeout:  30 * time.Minute,
+		},
 	}
 }
 
@@ -234,7 +200,7 @@ func clusterSettings() []Setting {
 		{
 			Name: "gossip-profile", Category: categoryMembership,
 			Usage: "Gossip timing `PROFILE`: default, lan, wan or fast",
-			field: func(s *Values) any { return &s.GossipProfile },
+			field: func(s *Values) any { return (*string)(&s.GossipProfile) },
 		},
 
 		{
@@ -292,7 +258,7 @@ func clusterSettings() []Setting {
 			Name: "tls-mode", Category: categoryTLS,
 			Usage: "TLS `MODE`: allow, prefer, optional-client-cert or require. To enable TLS on a running cluster, " +
 				"apply the modes in this order, with a rolling restart for each",
-			field: func(s *Values) any { return &s.TLSMode },
+			field: func(s *Values) any { return (*string)(&s.TLSMode) },
 		},
 		{
 			Name: "access-file", Category: categoryTLS,
@@ -331,7 +297,7 @@ func operationSettings() []Setting {
 			Name: "audit", Category: categoryObservability,
 			Usage: "Write an audit log to `FILE`, with one JSON line for each change or denied request. The value " +
 				"stderr selects standard error. SIGHUP reopens the file",
-			field: func(s *Values) any { return &s.Audit },
+			field: func(s *Values) any { return &s.AuditFile },
 		},
 		{
 			Name: "pprof", Category: categoryObservability,
@@ -354,26 +320,26 @@ func operationSettings() []Setting {
 			Category: categoryTuning,
 			Usage: "Stop granting locks when the free disk space is below `SIZE`. On a volume smaller than 2GiB, " +
 				"the default is a quarter of the volume",
-			field: func(s *Values) any { return &s.MinFree },
+			field: func(s *Values) any { return (*Size)(&s.MinFree) },
 		},
 		{
 			Name:     "max-state",
 			Category: categoryTuning,
 			Usage: "Maximum memory `SIZE` for locks, sessions and waiters. 0 selects the default, which is 40% of " +
 				"the memory limit. The default can be lower if the data volume is 512MiB or smaller",
-			field: func(s *Values) any { return &s.MaxState },
+			field: func(s *Values) any { return (*Size)(&s.MaxState) },
 		},
 		{
 			Name: "history-retention", Category: categoryTuning,
 			Usage: "Keep the lock history for `DURATION`, such as 12h or 30d. With off or 0, only the last 20 holds " +
 				"of each lock are kept, in memory",
-			field: func(s *Values) any { return &s.HistoryRetention },
+			field: func(s *Values) any { return (*Retention)(&s.HistoryRetention) },
 		},
 		{
 			Name: "history-max-size", Category: categoryTuning,
 			Usage: "Maximum `SIZE` of the lock history. 0 selects the default, which is 256MiB, a sixteenth of a " +
 				"volume smaller than 4GiB, or 16MiB with --dev",
-			field: func(s *Values) any { return &s.HistoryMaxSize },
+			field: func(s *Values) any { return (*Size)(&s.HistoryMaxSize) },
 		},
 		{
 			Name: "token-floor", Category: categoryTuning,
@@ -395,12 +361,12 @@ func operationSettings() []Setting {
 		{
 			Name: "heartbeat", Category: categoryTuning,
 			Usage: "Raft heartbeat `INTERVAL`",
-			field: func(s *Values) any { return &s.Heartbeat },
+			field: func(s *Values) any { return (*Interval)(&s.Heartbeat) },
 		},
 		{
 			Name: "election-timeout", Category: categoryTuning,
 			Usage: "Start an election after `DURATION` without a leader",
-			field: func(s *Values) any { return &s.ElectionTimeout },
+			field: func(s *Values) any { return (*Interval)(&s.ElectionTimeout) },
 		},
 		{
 			Name:     "no-failure-hints",
@@ -414,17 +380,17 @@ func operationSettings() []Setting {
 			Category: categoryTuning,
 			Usage: "Relay `MODE`, which controls whether the leader replicates its log via other nodes: auto (only " +
 				"to learners, in clusters of seven or more members), on (to all nodes) or off",
-			field: func(s *Values) any { return &s.Relay },
+			field: func(s *Values) any { return (*string)(&s.Relay) },
 		},
 		{
 			Name: "max-connections", Category: categoryTuning,
 			Usage: "Maximum `NUMBER` of client connections",
-			field: func(s *Values) any { return &s.MaxConnections },
+			field: func(s *Values) any { return &s.Limits.Connections },
 		},
 		{
 			Name: "max-in-flight", Category: categoryTuning,
 			Usage: "Maximum `NUMBER` of in-flight requests per connection",
-			field: func(s *Values) any { return &s.MaxInFlight },
+			field: func(s *Values) any { return &s.Limits.InFlight },
 		},
 		{
 			Name: "max-queue", Category: categoryTuning,
@@ -434,22 +400,22 @@ func operationSettings() []Setting {
 		{
 			Name: "hello-timeout", Category: categoryTuning,
 			Usage: "Maximum `DURATION` for a new connection to send its Hello message",
-			field: func(s *Values) any { return &s.HelloTimeout },
+			field: func(s *Values) any { return &s.Limits.HelloTimeout },
 		},
 		{
 			Name: "write-timeout", Category: categoryTuning,
 			Usage: "Disconnect a client that does not read for `DURATION`",
-			field: func(s *Values) any { return &s.WriteTimeout },
+			field: func(s *Values) any { return &s.Limits.WriteTimeout },
 		},
 		{
 			Name: "body-timeout", Category: categoryTuning,
 			Usage: "Maximum `DURATION` for receiving one complete message",
-			field: func(s *Values) any { return &s.BodyTimeout },
+			field: func(s *Values) any { return &s.Limits.BodyTimeout },
 		},
 		{
 			Name: "idle-timeout", Category: categoryTuning,
 			Usage: "Disconnect a client that is idle for `DURATION`",
-			field: func(s *Values) any { return &s.IdleTimeout },
+			field: func(s *Values) any { return &s.Limits.IdleTimeout },
 		},
 	}
 }

@@ -49,10 +49,10 @@ func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 		r.AddProblem("files", "this node", raiseAdvice, "%d of %d file descriptors in use", h.FilesOpen, h.Files)
 	case h.Files < minFiles:
 		r.AddProblem("files", "this node", raiseAdvice, "the open file limit of %d is too low to run a node", h.Files)
-	case maxClients < settings.MaxConnections:
+	case maxClients < settings.Limits.Connections:
 		r.AddWarning("files", "this node", raiseAdvice+", or lower --max-connections",
 			"the open file limit is %d, which allows only %d of the %d client connections",
-			h.Files, maxClients, settings.MaxConnections)
+			h.Files, maxClients, settings.Limits.Connections)
 	default:
 		r.AddOK("files", "this node", "%d of %d file descriptors in use", h.FilesOpen, h.Files)
 	}

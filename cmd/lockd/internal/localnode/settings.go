@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/installed"
+	"github.com/lockd/lockd/lockd"
 )
 
 // ConfigFlag returns the --config flag for commands that read a node's settings without running it.
@@ -62,7 +63,7 @@ func (c *Context) serveWarnings(settings *config.Config) []string {
 	warnings := slices.Clone(settings.Warnings())
 	// This is not an error, because a node may share its variables with the clients on its host, and
 	// because "require" is also the mode that --check-config prints as the default.
-	requiresTLS := settings.IsSet("tls-mode") && settings.TLSMode == "require"
+	requiresTLS := settings.IsSet("tls-mode") && settings.TLSMode == lockd.TLSRequire
 	if settings.TLSCert == "" && (requiresTLS || c.IsEnabled("tls") || c.IsEnabled("cert")) {
 		warnings = append(warnings, "this node does not use TLS, because tls_cert is not set")
 	}

@@ -119,7 +119,7 @@ func (c *Context) isUsedByOther(ctx context.Context, address, listen string, cfg
 // unchanged. If only the node's key is unusable, it returns a configuration and an error.
 func (c *Context) localTLS(ctx context.Context, node localNode) (*tls.Config, error) {
 	s := node.settings
-	acceptsPlaintext := s.TLSCert == "" || s.TLSMode == string(lockd.TLSAllow) || s.TLSMode == string(lockd.TLSPrefer)
+	acceptsPlaintext := s.TLSCert == "" || s.TLSMode == lockd.TLSAllow || s.TLSMode == lockd.TLSPrefer
 	hasOwnTrust := slices.ContainsFunc([]string{"tls", "cacert", "server-name"}, c.Flags.IsSet)
 	hasPipe := slices.ContainsFunc([]string{s.TLSCA, s.TLSCert, s.TLSKey}, func(path string) bool {
 		info, err := os.Stat(path)
