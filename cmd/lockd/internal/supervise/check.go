@@ -85,7 +85,7 @@ func (s *Supervisor) startCheck() (failure <-chan error, stop func()) {
 // check during a graceful shutdown, which must keep the time that it was given.
 func (s *Supervisor) handleFailedCheck(cause error) {
 	hasExited := s.result != nil && (s.finished() || s.mustStopDescendants())
-	if s.shuttingDown || s.stopCause != nil || hasExited {
+	if s.forwarder.shuttingDown || s.stopCause != nil || hasExited {
 		s.logf("ignoring the health check during the shutdown")
 		return
 	}

@@ -22,15 +22,17 @@ type leftovers struct {
 	reportTimer <-chan time.Time
 	reportDelay time.Duration // doubles, so that a series of processes causes few messages
 	isStopNamed bool          // a message has named a process that received SIGTERM
+
+	killDenied bool // a descendant runs as another user and cannot be killed
 }
 
 // mustStopDescendants reports whether the descendants of the exited command are stopped instead of
 // awaited.
 func (s *Supervisor) mustStopDescendants() bool {
 	if s.WaitForDescendants {
-		return s.shuttingDown
+		return s.forwarder.shuttingDown
 	}
-	return s.result.Code != 0 || s.interrupted || s.StopDescendants
+	return s.result.Code != 0 || s.forwarder.interrupted || s.StopDescendants
 }
 
 // handleDescendants starts to wait for the descendants of an exited command, or to stop them. A
@@ -43,11 +45,11 @@ func (s *Supervisor) handleDescendants() {
 		return
 	}
 	for len(s.Signals.C) > 0 { // the exit may be the result of a signal that is still queued
-		s.scheduleForward(<-s.Signals.C)
+		s.forwarder.scheduleForward(<-s.Signals.C)
 	}
 	switch mustStop := s.mustStopDescendants(); {
-	case len(s.signalsToForward)+len(s.signalsToRelay) > 0: // a process must not receive SIGTERM twice
-	case mustStop && s.StopDescendants && !s.shuttingDown:
+	case s.forwarder.hasPending(): // a process must not receive SIGTERM twice
+	case mustStop && s.StopDescendants && !s.forwarder.shuttingDown:
 		s.startStep(proctree.Terminate)
 	case mustStop:
 		s.startStep(proctree.AwaitCleanup)
@@ -73,7 +75,7 @@ func (s *Supervisor) escalateStop() {
 	switch {
 	case s.leftovers.step == proctree.AwaitCleanup:
 		s.startStep(proctree.Terminate)
-	case s.shuttingDown:
+	case s.forwarder.shuttingDown:
 		// A script often dies before its worker. As for the command itself, the sender of the
 		// signal decides how long a graceful shutdown may take.
 		s.startStep(proctree.KillIgnoring)

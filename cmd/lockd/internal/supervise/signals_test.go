@@ -94,7 +94,7 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 func TestOnlySIGTERMAndSIGINTCallOnTerminate(t *testing.T) {
 	for _, sig := range ForwardedSignals() {
 		var called, sent bool
-		s := &Supervisor{OnTerminate: func() { called = true }}
+		s := &forwarder{onTerminate: func() { called = true }}
 		s.deliver([]os.Signal{sig}, func(syscall.Signal) { sent = true })
 		if want := sig == syscall.SIGTERM || sig == syscall.SIGINT; called != want || !sent {
 			t.Errorf("%v: OnTerminate called = %t, want %t; forwarded = %t, want true", sig, called, want, sent)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"syscall"
 	"time"
 
@@ -55,23 +54,8 @@ type Supervisor struct {
 	stopDeadline  time.Time     // deadline of a stop request, zero if there is none
 	stopCause     error         // why the command was stopped; nil if it was not
 	result        *Result       // nil while the command is running
-	killDenied    bool          // a descendant runs as another user and cannot be killed
 	leftovers     leftovers
-
-	terminating bool // SIGTERM or SIGINT has arrived
-	// shuttingDown is like terminating, but excludes a Ctrl-C for a command that edits its own
-	// input. An interactive shell keeps running after that, so a later exit is an ordinary one.
-	shuttingDown bool
-	// interrupted is like shuttingDown, but includes SIGQUIT and a SIGHUP that is not a reload.
-	interrupted bool
-
-	receivedAt       map[os.Signal]time.Time // when each signal was last received
-	signalsToForward []os.Signal             // received and not yet forwarded
-	forwardTimer     *time.Timer             // fires when it is time to forward signals
-	signalsToRelay   []os.Signal             // received by the guardian and not yet relayed
-	relayTimer       *time.Timer             // fires when it is time to relay signals
-	interrupts       int                     // number of SIGINTs delivered so far
-	lastCtrlC        time.Time
+	forwarder     forwarder
 }
 
 // errUnconfirmed is the reason for stopping a command whose lock is about to expire.
@@ -80,22 +64,9 @@ var errUnconfirmed = errors.New("the cluster did not confirm the lock in time")
 // errSlowStart means that the exec of a command, or lockd itself, has stalled for most of the TTL.
 var errSlowStart = errors.New("the command took too long to start")
 
-const (
-	// killMargin is how long before the validity deadline a command is killed. It allows for
-	// scheduling delays on a busy host.
-	killMargin = 500 * time.Millisecond
-	// coalesceWindow is the period within which duplicate signals are merged. For example,
-	// timeout(1) signals lockd and then lockd's process group, so lockd receives the signal twice.
-	coalesceWindow = 20 * time.Millisecond
-	// relayDelay is how long to wait before relaying a signal that the guardian received. If this
-	// process receives the same signal in the meantime, it is not relayed.
-	relayDelay = 100 * time.Millisecond
-	// sameEventWindow is used to match signals. If this process and the guardian receive the same
-	// signal within this period, the two are assumed to have one sender.
-	sameEventWindow = 500 * time.Millisecond
-	// doubleInterruptWindow is the period within which a second Ctrl-C kills the command.
-	doubleInterruptWindow = 3 * time.Second
-)
+// killMargin is how long before the validity deadline a command is killed. It allows for
+// scheduling delays on a busy host.
+const killMargin = 500 * time.Millisecond
 
 // A Result describes how a command ended.
 type Result struct {
@@ -133,7 +104,7 @@ func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
 }
 
 // Terminating reports whether SIGTERM or SIGINT arrived while the command was running.
-func (s *Supervisor) Terminating() bool { return s.terminating }
+func (s *Supervisor) Terminating() bool { return s.forwarder.terminating }
 
 // watch supervises a running command until it has ended.
 func (s *Supervisor) watch(c *child) Result {
@@ -143,10 +114,7 @@ func (s *Supervisor) watch(c *child) Result {
 	}
 	defer s.startMessages()()
 	defer c.close()
-	s.receivedAt = map[os.Signal]time.Time{}
-	s.forwardTimer, s.relayTimer = time.NewTimer(0), time.NewTimer(0)
-	s.forwardTimer.Stop()
-	s.relayTimer.Stop()
+	s.forwarder = newForwarder(s.Signals, c, s.OnTerminate)
 	timer := time.NewTimer(s.enforceDeadline())
 	defer timer.Stop()
 	checkFailure, stopCheck := s.startCheck()
@@ -159,19 +127,14 @@ func (s *Supervisor) watch(c *child) Result {
 				return s.finalResult()
 			}
 		case sig := <-s.Signals.C:
-			if c.interrupt != nil && interruptsWait(sig) {
-				s.terminating = true
-				c.interrupt()
-			} else {
-				s.scheduleForward(sig)
-			}
+			s.forwarder.handleSignal(sig)
 		case <-c.released:
 			s.detach()
 			return Result{}
-		case <-s.forwardTimer.C:
-			s.forward()
-		case <-s.relayTimer.C:
-			s.relay()
+		case <-s.forwarder.forwardTimer.C:
+			s.forwarder.forward()
+		case <-s.forwarder.relayTimer.C:
+			s.forwarder.relay()
 		case <-s.leftovers.stepTimer:
 			s.escalateStop()
 		case <-s.leftovers.reportTimer:
@@ -194,10 +157,11 @@ func (s *Supervisor) watch(c *child) Result {
 func (s *Supervisor) finalResult() Result {
 	// A signal to the whole job can end its processes before it is received here.
 	for len(s.Signals.C) > 0 {
-		s.recordSignal(<-s.Signals.C)
+		s.forwarder.recordSignal(<-s.Signals.C)
 	}
 	wasWorkStopped := s.result.Code == 0 && s.leftovers.step >= proctree.AwaitCleanup
-	r := Result{Code: s.result.Code, LossErr: s.stopCause, Signaled: s.terminating || s.interrupted || wasWorkStopped}
+	wasSignaled := s.forwarder.terminating || s.forwarder.interrupted
+	r := Result{Code: s.result.Code, LossErr: s.stopCause, Signaled: wasSignaled || wasWorkStopped}
 	if r.LossErr != nil {
 		r.Leftovers = s.leftovers.beforeStop
 	}
@@ -320,15 +284,15 @@ func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
 	case proctree.Stopped:
 		s.handleSuspend()
 	case proctree.ParentSignaled:
-		s.scheduleRelay(e.Signal)
+		s.forwarder.scheduleRelay(e.Signal)
 	case proctree.GroupSignaled:
-		s.handleGroupSignal(e.Signal)
+		s.forwarder.handleGroupSignal(e.Signal)
 	case proctree.Awaiting:
 		s.noteAwaited(e)
 	case proctree.Terminated:
 		s.reportTerminated(e)
 	case proctree.KillDenied:
-		s.killDenied = true
+		s.leftovers.killDenied = true
 		s.logf("process %d (%s) belongs to another user; lockd cannot stop it if the lock is lost", e.PID, e.Name)
 	case proctree.DeadlineReached:
 		// If this process or the guardian has stalled, the kill is the first sign of the problem.
@@ -338,7 +302,7 @@ func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
 	case proctree.Exited:
 		s.handleExit(e)
 	}
-	return s.result != nil && s.stopCause != nil && s.killDenied
+	return s.result != nil && s.stopCause != nil && s.leftovers.killDenied
 }
 
 // handleExit records the exit of the command and its remaining descendants. They are killed if the
