@@ -65,7 +65,7 @@ func (c *runner) isExclusive() bool { return !c.Flags.Bool("shared") && !c.Flags
 // warnAboutRepeat prints a warning, at most once, if req would wait out the minimum hold time of
 // another run. The option also serves as a rate limit, so this is not an error.
 func (c *runner) warnAboutRepeat(req *lockRequest) {
-	givesUp := req.hasLimit() && req.maxWait < req.minHold
+	givesUp := req.wait.hasLimit() && req.wait.maxWait < req.minHold
 	if req.minHold == 0 || req.retryFailed || givesUp || !c.isExclusive() || c.warnedAboutRepeat {
 		return
 	}
@@ -86,15 +86,15 @@ func (c *runner) warnAboutSkippedRuns(req *lockRequest) {
 // not a run.
 func (c *runner) runOptions(req *lockRequest) []client.Option {
 	startedAt := client.StartedAt(c.invokedAt)
-	if req.schedule != "" {
-		options := []client.Option{startedAt, client.Every(req.schedule)}
+	if req.period.isSet() {
+		options := []client.Option{startedAt, client.Every(req.period.schedule)}
 		if c.Flags.IsSet("attempts") {
 			options = append(options, client.Attempts(c.Flags.Int("attempts")))
 		}
 		return options
 	}
 	hasOutcome := len(req.argv) > 0
-	skipsRepeats := req.minHold > 0 && (req.tryOnly || req.retryFailed)
+	skipsRepeats := req.minHold > 0 && (req.wait.tryOnly || req.retryFailed)
 	if hasOutcome && skipsRepeats && len(req.names) == 1 && c.isExclusive() {
 		return []client.Option{startedAt}
 	}

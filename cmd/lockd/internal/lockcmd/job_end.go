@@ -50,7 +50,7 @@ func (c *runner) missedError(req *lockRequest, cause error) error {
 		problem = diagnose.RetryDelayed
 	}
 	err := jobError(req, problem)
-	err.Code = cmp.Or(req.conflictExitCode, exit.NotAcquired)
+	err.Code = cmp.Or(req.wait.conflictExitCode, exit.NotAcquired)
 	if holder != "" {
 		err.Err = fmt.Errorf("%w (held by %q)", err.Err, holder)
 	}
@@ -62,10 +62,10 @@ func (c *runner) skippedError(req *lockRequest) error {
 	message := fmt.Sprintf("%q skipped: another run has succeeded in this period", req.names[0])
 	hint := "to repeat it, first run: lockd jobs forget " + textvalue.ShellQuote(req.names[0])
 	switch {
-	case req.schedule == "" && c.Quiet:
-		return &exit.Error{Code: req.conflictExitCode}
-	case req.schedule == "":
-		return &exit.Error{Code: req.conflictExitCode, Err: errors.New(message), Hint: hint}
+	case !req.period.isSet() && c.Quiet:
+		return &exit.Error{Code: req.wait.conflictExitCode}
+	case !req.period.isSet():
+		return &exit.Error{Code: req.wait.conflictExitCode, Err: errors.New(message), Hint: hint}
 	}
 	c.Noticef("%s; %s", message, hint)
 	if c.IsOneOf("lease") { // after the exit code 0, the script would do the work without a lease
@@ -76,7 +76,7 @@ func (c *runner) skippedError(req *lockRequest) error {
 
 // commandError returns the result of a command that has ended while the lock was held.
 func commandError(req *lockRequest, r supervise.Result) error {
-	if req.schedule == "" || r.Succeeded() {
+	if !req.period.isSet() || r.Succeeded() {
 		return &exit.Error{Code: r.Code}
 	}
 	name := req.names[0]
@@ -94,7 +94,7 @@ func commandError(req *lockRequest, r supervise.Result) error {
 // returns any other error unchanged.
 func explainSignal(req *lockRequest, err error) error {
 	sigErr, ok := errors.AsType[*exit.SignalError](err)
-	if !ok || req.schedule == "" {
+	if !ok || !req.period.isSet() {
 		return err
 	}
 	code, _ := exit.Status(sigErr)

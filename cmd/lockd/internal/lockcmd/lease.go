@@ -131,7 +131,7 @@ func runLeaseAcquire(ctx context.Context, c *runner) error {
 	err = c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
 			acquire := cl.AcquireLeaseAll
-			if req.tryOnly {
+			if req.wait.tryOnly {
 				acquire = cl.TryLeaseAll
 			}
 			var l *client.Lease
@@ -160,13 +160,6 @@ func (c *runner) parseLeaseRequest() (*lockRequest, error) {
 		return nil, c.UsageErrorf("missing NAME")
 	}
 	f := c.Flags
-	req := &lockRequest{
-		names: names, multiLock: f.Bool("all"), tryOnly: f.Bool("try"), maxWait: f.Duration("wait"),
-		conflictExitCode: f.Int("conflict-exit-code"),
-		ttl:              client.DefaultTTL,
-	}
-	if f.IsSet("wait") && req.maxWait <= 0 {
-		req.tryOnly = true
-	}
+	req := &lockRequest{names: names, multiLock: f.Bool("all"), wait: parseWaitPolicy(f), ttl: client.DefaultTTL}
 	return req, c.completeRequest(req)
 }

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/urfave/cli/v2"
+
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
@@ -25,37 +27,53 @@ const responseMargin = time.Second
 // errLimit cancels a request that has no result at its time limit.
 var errLimit = errors.New("time limit reached")
 
+// A waitPolicy determines how long a request waits for a lock that is in use, and how lockd exits
+// if the request gives up.
+type waitPolicy struct {
+	tryOnly          bool
+	maxWait          time.Duration // 0 means forever
+	waited           time.Duration // the part of maxWait that a standby has spent connecting
+	conflictExitCode int
+}
+
+// parseWaitPolicy reads --try, --wait and --conflict-exit-code. A --wait of 0 is the same as --try.
+func parseWaitPolicy(f *cli.Context) waitPolicy {
+	maxWait := f.Duration("wait")
+	return waitPolicy{
+		tryOnly: f.Bool("try") || (f.IsSet("wait") && maxWait <= 0),
+		maxWait: maxWait, conflictExitCode: f.Int("conflict-exit-code"),
+	}
+}
+
+// hasLimit reports whether --try or --wait limits the wait.
+func (w waitPolicy) hasLimit() bool { return w.tryOnly || w.maxWait > 0 }
+
+// remaining returns the time for which a request with --wait may be queued. It is positive.
+func (w waitPolicy) remaining() time.Duration { return max(w.maxWait-w.waited, 1) }
+
 // withLimit returns a context that ends at the time limit of --try or --wait, or shortly before the
 // period of --every ends. The cluster enforces these limits too, but only while it is reachable and
 // has a leader. The limit is at least --timeout, so that a short wait survives a leader election.
 func (c *runner) withLimit(ctx context.Context, req *lockRequest) (context.Context, context.CancelFunc) {
-	if !req.hasLimit() && req.schedule == "" {
+	if !req.wait.hasLimit() && !req.period.isSet() {
 		return context.WithCancel(ctx)
 	}
-	limit := time.Until(req.giveUpAt)
-	if req.hasLimit() {
-		wait := req.remainingWait()
-		limit = req.withinPeriod(max(wait+responseMargin, wait)) // the term wait applies if the sum overflows
+	limit := req.period.remaining()
+	if req.wait.hasLimit() {
+		wait := req.wait.remaining()
+		limit = req.period.shorten(max(wait+responseMargin, wait)) // the term wait applies if the sum overflows
 	}
 	return context.WithTimeoutCause(ctx, max(limit, c.Timeout()-time.Since(c.startedAt), responseMargin), errLimit)
 }
 
-// withinPeriod shortens d, so that it ends before the period of --every, if there is one.
-func (req *lockRequest) withinPeriod(d time.Duration) time.Duration {
-	if req.schedule == "" {
-		return d
-	}
-	return min(d, time.Until(req.giveUpAt))
-}
-
 // isStandby reports whether req waits for the outcome of a job's run on another host.
 func (req *lockRequest) isStandby() bool {
-	return (req.retryFailed || req.schedule != "") && !req.tryOnly
+	return (req.retryFailed || req.period.isSet()) && !req.wait.tryOnly
 }
 
 // standbyConnectTime returns the time for which a standby tries to open its session.
 func (req *lockRequest) standbyConnectTime() time.Duration {
-	return req.withinPeriod(cmp.Or(req.maxWait, req.minHold, time.Until(req.giveUpAt)))
+	return req.period.shorten(cmp.Or(req.wait.maxWait, req.minHold, req.period.remaining()))
 }
 
 // limitError returns the error for a request that was canceled at its time limit. That is a
@@ -71,7 +89,7 @@ func (c *runner) limitError(ctx context.Context, req *lockRequest, cl *client.Cl
 	if c.wasQueued && !c.ReleaseTimedOut && why.Obstacle != client.ObstacleRestore {
 		return c.notAcquired(req, cause)
 	}
-	if req.schedule != "" && !req.tryOnly {
+	if req.period.isSet() && !req.wait.tryOnly {
 		return withOutage(jobError(req, diagnose.StandbyCutOff), err)
 	}
 	return withOutage(diagnose.NoResult.Wrap(apitypes.QuoteList(req.names), nil), err)

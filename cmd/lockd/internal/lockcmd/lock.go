@@ -235,11 +235,11 @@ func (c *runner) withSession(
 	}
 	var s *client.Session
 	switch {
-	case req.isService && !req.hasLimit():
+	case req.isService && !req.wait.hasLimit():
 		s, err = c.awaitSession(ctx, sigs, cl)
 	case req.isStandby():
 		s, err = openSession(ctx, sigs, cl, max(req.standbyConnectTime(), c.Timeout()))
-		req.waited = time.Since(c.startedAt)
+		req.wait.waited = time.Since(c.startedAt)
 	default:
 		s, err = openSession(ctx, sigs, cl, c.Timeout())
 	}
@@ -301,7 +301,7 @@ func (c *runner) acquire(
 // send requests the lock.
 func (req *lockRequest) send(ctx context.Context, cl *client.Client, options []client.Option) (*client.Lock, error) {
 	switch {
-	case req.tryOnly:
+	case req.wait.tryOnly:
 		return cl.TryLockAll(ctx, req.names, options...)
 	case req.isElection:
 		l, err := cl.Campaign(ctx, req.names[0], req.value, options...)
@@ -319,21 +319,21 @@ func (c *runner) notAcquired(req *lockRequest, cause error) error {
 	switch {
 	case errors.Is(cause, client.ErrSkipped):
 		return c.skippedError(req)
-	case errors.Is(cause, client.ErrMissed), req.schedule != "":
+	case errors.Is(cause, client.ErrMissed), req.period.isSet():
 		return c.missedError(req, cause)
 	case c.Quiet:
-		return &exit.Error{Code: req.conflictExitCode} // no message, because cron emails any output
+		return &exit.Error{Code: req.wait.conflictExitCode} // no message, because cron emails any output
 	}
 	var reasons []string
-	if req.maxWait > 0 {
-		reasons = append(reasons, fmt.Sprintf("timed out after %v", req.maxWait))
+	if req.wait.maxWait > 0 {
+		reasons = append(reasons, fmt.Sprintf("timed out after %v", req.wait.maxWait))
 	}
 	if e, ok := errors.AsType[*client.Error](cause); ok && e.Holder != "" {
 		reasons = append(reasons, fmt.Sprintf("held by %q", e.Holder))
 	}
 	reason := cmp.Or(strings.Join(reasons, ", "), "held by another client")
 	return &exit.Error{
-		Code: req.conflictExitCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
+		Code: req.wait.conflictExitCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
 		Hint: "list the holders with: lockd show " + textvalue.ShellQuote(req.names[0]),
 	}
 }

@@ -105,8 +105,8 @@ func (c *runner) requestLock(
 			c.handleQueued(req, q)
 			stopStandby = c.service.standBy(ctx, s)
 		}))
-		if req.maxWait > 0 {
-			options = append(options, client.MaxWait(req.remainingWait()))
+		if req.wait.maxWait > 0 {
+			options = append(options, client.MaxWait(req.wait.remaining()))
 		}
 		if len(blockedLocks) > 0 {
 			options = append(options, client.Parent(blockedLocks[0]))

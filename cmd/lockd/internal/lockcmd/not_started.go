@@ -35,7 +35,7 @@ func (c *runner) findCommand(req *lockRequest) (err error) {
 	}
 	// A failed exec would use up an attempt of a job, or a minimum hold time. Otherwise, leave the
 	// check to the exec, because the current holder may be installing the interpreter.
-	if req.minHold == 0 && req.schedule == "" {
+	if req.minHold == 0 && !req.period.isSet() {
 		return nil
 	}
 	interpreter := supervise.ReadInterpreter(req.path)
@@ -79,7 +79,7 @@ func notStartedResult(code int) client.Result {
 // distract from the error of the command.
 func (c *runner) reportNotStarted(ctx context.Context, req *lockRequest, code int) {
 	timeout := c.Timeout() // as for a run, so that the report outlasts a hung node or an election
-	if len(c.Endpoints()) == 1 && req.schedule == "" && !c.Flags.IsSet("expect-every") {
+	if len(c.Endpoints()) == 1 && !req.period.isSet() && !c.Flags.IsSet("expect-every") {
 		timeout = min(timeout, notStartedTimeout)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

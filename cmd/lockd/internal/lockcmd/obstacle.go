@@ -28,7 +28,7 @@ func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, diagnose.StatusTimeout)
 	defer cancel()
-	if req.maxWait <= 0 {
+	if req.wait.maxWait <= 0 {
 		return cmp.Or(findObstacle(ctx, cl, req), err)
 	}
 	for _, name := range req.names {
@@ -41,7 +41,7 @@ func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, er
 		}
 	}
 	return &exit.Error{
-		Code: req.conflictExitCode,
+		Code: req.wait.conflictExitCode,
 		Err:  fmt.Errorf(diagnose.NoLongerHeld.Format, apitypes.QuoteList(req.names)),
 		Hint: diagnose.NoLongerHeld.Remedy,
 	}
@@ -62,7 +62,7 @@ func findObstacle(ctx context.Context, cl *client.Client, req *lockRequest) erro
 		}
 		if obstacle == nil && e.Obstacle != client.ObstacleNone {
 			obstacle = &exit.Error{
-				Code: req.conflictExitCode,
+				Code: req.wait.conflictExitCode,
 				Err:  fmt.Errorf("%s not acquired: %s", apitypes.QuoteList(req.names), apitypes.ExplainObstacle(e, "")),
 				Hint: "for details, run: lockd why " + textvalue.ShellQuote(name),
 			}
@@ -80,8 +80,8 @@ func describeRetained(info client.LockInfo) string {
 // retainedError returns the error for a request that is blocked by a holder that has stopped.
 func retainedError(req *lockRequest, info client.LockInfo) error {
 	reason, name := describeRetained(info), textvalue.ShellQuote(info.Name)
-	if req.maxWait > 0 {
-		reason = fmt.Sprintf("timed out after %v, %s", req.maxWait, reason)
+	if req.wait.maxWait > 0 {
+		reason = fmt.Sprintf("timed out after %v, %s", req.wait.maxWait, reason)
 	}
 	hint := "for details, run: lockd why " + name
 	if h := info.Holders[0]; h.Result.Outcome.Unfinished() {
@@ -90,7 +90,7 @@ func retainedError(req *lockRequest, info client.LockInfo) error {
 			"to retry a scheduled job after every failure, use --every instead of --at-least", name, h.Token)
 	}
 	return &exit.Error{
-		Code: req.conflictExitCode, Hint: hint,
+		Code: req.wait.conflictExitCode, Hint: hint,
 		Err: fmt.Errorf("%s not acquired: %s", apitypes.QuoteList(req.names), reason),
 	}
 }

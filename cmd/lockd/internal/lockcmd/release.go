@@ -36,7 +36,7 @@ func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock, s
 	c.ReleaseTimedOut = ctx.Err() != nil
 	switch {
 	case err == nil:
-	case req.schedule != "" && c.succeeded:
+	case req.period.isSet() && c.succeeded:
 		c.Verbosef("%v", err)
 		return withOutage(jobError(req, diagnose.SuccessNotRecorded), err)
 	case !lost && !errors.Is(err, client.ErrLockLost):
@@ -54,8 +54,8 @@ func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock, s
 // success of a job, because a standby repeats the job unless that release arrives.
 func (c *runner) releaseTimeout(req *lockRequest) time.Duration {
 	switch {
-	case c.succeeded && req.schedule != "":
-		return max(time.Until(req.giveUpAt), minReportTime)
+	case c.succeeded && req.period.isSet():
+		return max(req.period.remaining(), minReportTime)
 	case c.succeeded && req.retryFailed:
 		return max(command.CloseTimeout, req.ttl)
 	}

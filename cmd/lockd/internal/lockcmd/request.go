@@ -16,23 +16,18 @@ import (
 
 // A lockRequest is the parsed command line of lock, elect or lease acquire.
 type lockRequest struct {
-	names              []string
-	path               string   // executable of the command
-	argv               []string // empty if there is no command
-	options            []client.Option
-	tryOnly, multiLock bool
-	maxWait            time.Duration // 0 means forever
-	waited             time.Duration // the part of maxWait that a standby has spent connecting
-	conflictExitCode   int
-	ttl                time.Duration
-	grace              time.Duration // the session's disconnect grace period
-	minHold            time.Duration // from --at-least
-	maxHold            time.Duration // from --at-most
-	retryFailed        bool
-	// schedule is the value of --every with its time zone, or "" if the flag is not set.
-	schedule string
-	// giveUpAt is shortly before the end of the schedule's period. It is zero without a schedule.
-	giveUpAt time.Time
+	names       []string
+	path        string   // executable of the command
+	argv        []string // empty if there is no command
+	options     []client.Option
+	multiLock   bool
+	wait        waitPolicy
+	ttl         time.Duration
+	grace       time.Duration // the session's disconnect grace period
+	minHold     time.Duration // from --at-least
+	maxHold     time.Duration // from --at-most
+	retryFailed bool
+	period      period // from --every
 	// pid is the process ID from --for, or 0 if the flag is not set.
 	pid int
 	// targetExited is closed when the process with the ID pid exits.
@@ -59,19 +54,12 @@ func (req *lockRequest) minTimeToExpiry() time.Duration {
 	return req.ttl
 }
 
-// hasLimit reports whether --try or --wait limits the wait.
-func (req *lockRequest) hasLimit() bool { return req.tryOnly || req.maxWait > 0 }
-
-// remainingWait returns the time for which a request with --wait may be queued. It is positive.
-func (req *lockRequest) remainingWait() time.Duration { return max(req.maxWait-req.waited, 1) }
-
 // parseLockRequest parses the command line.
 func (c *runner) parseLockRequest() (*lockRequest, error) {
 	f := c.Flags
 	req := &lockRequest{
-		tryOnly: f.Bool("try"), multiLock: f.Bool("all"), maxWait: f.Duration("wait"),
-		conflictExitCode: f.Int("conflict-exit-code"),
-		ttl:              f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"),
+		multiLock: f.Bool("all"), wait: parseWaitPolicy(f),
+		ttl: f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"),
 		minHold: f.Duration("at-least"), maxHold: f.Duration("at-most"), retryFailed: f.Bool("retry-failed"),
 		pid: f.Int("for"),
 	}
@@ -82,9 +70,6 @@ func (c *runner) parseLockRequest() (*lockRequest, error) {
 			return nil, c.UsageErrorf("-c STRING and -- COMMAND are mutually exclusive")
 		}
 		req.argv = supervise.ShellCommand(f.String("command"))
-	}
-	if f.IsSet("wait") && req.maxWait <= 0 {
-		req.tryOnly = true
 	}
 	if req.stopTime == 0 {
 		req.stopTime = min(5*time.Second, req.minTimeToExpiry()/3)
@@ -132,8 +117,8 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 		return c.UsageErrorf("invalid --take %d: must be between 1 and --slots %d", f.Int("take"), f.Int("slots"))
 	case f.Bool("try") && f.IsSet("wait"):
 		return c.UsageErrorf("--try and --wait are mutually exclusive")
-	case req.conflictExitCode < 0 || req.conflictExitCode > 255:
-		return c.UsageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictExitCode)
+	case req.wait.conflictExitCode < 0 || req.wait.conflictExitCode > 255:
+		return c.UsageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.wait.conflictExitCode)
 	case req.ttl < time.Second || req.ttl > maxSessionTTL:
 		return c.UsageErrorf("invalid --ttl %s: must be between 1s and 10m (the TTL is renewed while lockd runs)",
 			textvalue.FormatDuration(req.ttl))

@@ -22,6 +22,25 @@ const (
 	maxExitMargin = 2 * time.Second
 )
 
+// A period is the period of --every in which a run must succeed. It is zero without that flag.
+type period struct {
+	schedule string    // the value of --every with its time zone
+	giveUpAt time.Time // shortly before the end of the period
+}
+
+func (p period) isSet() bool { return p.schedule != "" }
+
+// remaining returns the time until giveUpAt. It is negative if there is no period.
+func (p period) remaining() time.Duration { return time.Until(p.giveUpAt) }
+
+// shorten limits d, so that it ends before the period, if there is one.
+func (p period) shorten(d time.Duration) time.Duration {
+	if !p.isSet() {
+		return d
+	}
+	return min(d, p.remaining())
+}
+
 // scheduleFlags returns the flags for a job that should succeed once in each period.
 func scheduleFlags() []cli.Flag {
 	return []cli.Flag{
@@ -83,7 +102,7 @@ func (c *runner) validateScheduleFlags(req *lockRequest) error {
 		return c.UsageErrorf(needsCommand, "--every")
 	case strings.TrimSpace(f.String("every")) == "":
 		return c.UsageErrorf("--every is empty; if it comes from a shell variable, check that the variable is set")
-	case req.conflictExitCode == 0:
+	case req.wait.conflictExitCode == 0:
 		return c.UsageErrorf("-E 0 would hide a period without a success; remove it, because --every reports a " +
 			"skipped run separately")
 	case f.IsSet("attempts") && (attempts < 1 || attempts > locktypes.MaxAttempts):
@@ -92,7 +111,7 @@ func (c *runner) validateScheduleFlags(req *lockRequest) error {
 	return nil
 }
 
-// selectPeriod sets req.schedule and req.giveUpAt, if --every is set.
+// selectPeriod sets req.period, if --every is set.
 func (c *runner) selectPeriod(req *lockRequest) error {
 	if !c.Flags.IsSet("every") {
 		return nil
@@ -101,14 +120,14 @@ func (c *runner) selectPeriod(req *lockRequest) error {
 	if err != nil {
 		return c.UsageErrorf("--every: %v", err)
 	}
-	period, ok := s.RunPeriod(c.invokedAt)
+	run, ok := s.RunPeriod(c.invokedAt)
 	if !ok {
 		return c.UsageErrorf("--every: invalid schedule %q: it has no scheduled times around the current date", text)
 	}
-	req.schedule = text
-	end := time.UnixMilli(int64(period.End))
+	end := time.UnixMilli(int64(run.End))
 	margin := min(end.Sub(c.invokedAt)/10, maxExitMargin)
-	req.giveUpAt = end.Add(-margin / 2) // the first half is for the cluster's reply, which has the cause
+	// The first half of the margin is for the cluster's reply, which has the cause.
+	req.period = period{schedule: text, giveUpAt: end.Add(-margin / 2)}
 	return nil
 }
 

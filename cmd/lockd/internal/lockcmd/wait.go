@@ -55,7 +55,7 @@ func (c *runner) handleQueued(req *lockRequest, q client.QueueInfo) {
 // isUnattendedJob reports whether req has a schedule and no user watches its progress. Waiting is
 // then normal and causes no output, because cron emails any output.
 func (c *runner) isUnattendedJob(req *lockRequest) bool {
-	return req.schedule != "" && !c.Verbose && !output.IsTerminal(c.Stderr)
+	return req.period.isSet() && !c.Verbose && !output.IsTerminal(c.Stderr)
 }
 
 // reportLongOutage returns a handler for client.Config.OnUnreachable that calls report only once,
