@@ -16,6 +16,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/locktable"
@@ -138,7 +139,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 				name, h.Identity, h.Token)
 			return nil
 		}
-		for _, line := range explainBreak(name, h, opts.Grace, ttl) {
+		for _, line := range lockview.ExplainBreak(name, h, opts.Grace, ttl) {
 			c.Infof("%s", line)
 		}
 		if f.Bool("no-wait") {
@@ -182,7 +183,7 @@ func (c *cmdContext) sessionTTL(ctx context.Context, cl *client.Client, h client
 func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name string) (client.Holder, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
-	info, err := cl.Get(ctx, name, client.Limit(maxListed), client.WithLiveness())
+	info, err := cl.Get(ctx, name, client.Limit(lockview.MaxListed), client.WithLiveness())
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return client.Holder{}, err
 	}
@@ -257,6 +258,6 @@ func (c *cmdContext) checkKeyExpires(ctx context.Context, cl *client.Client, nam
 		Code: exit.Failure,
 		Err:  fmt.Errorf("break %q: the key has no expiry, and its client did not delete it in the grace period", name),
 		Hint: "if the client has finished, run: " +
-			output.Sanitize(formatCommand("break", name, fmt.Sprintf("--token %d --now", token))),
+			output.Sanitize(output.FormatCommand("break", name, fmt.Sprintf("--token %d --now", token))),
 	}
 }

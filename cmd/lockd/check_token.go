@@ -11,6 +11,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
@@ -60,7 +61,7 @@ func runCheckToken(ctx context.Context, c *cmdContext) error {
 			_, err = fmt.Fprintln(c.Stdout, check.Validity)
 		}
 		if err == nil && check.Validity != client.TokenValid {
-			for _, h := range lookUpLock(ctx, cl, args[0], client.Limit(maxListed)).Holders {
+			for _, h := range lookUpLock(ctx, cl, args[0], client.Limit(lockview.MaxListed)).Holders {
 				if h.Token == token && h.Retained != client.EndUnknown {
 					c.Infof("%s; a token is not valid during the rest of the minimum hold", describeFinished(h))
 				}

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/datadir"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
@@ -41,13 +42,13 @@ Afterward, start the recovered node with its usual configuration. Then start the
 other nodes with empty data directories. Never start a node with its old data
 again, because the old cluster could return and grant the same locks.
 
-` + embargoHelp + `
+` + datadir.EmbargoHelp + `
 
 Examples:
 # Only if a majority of the voters is permanently lost. Stop all nodes first.
 lockd cluster recover --data-dir /var/lib/lockd
 lockd cluster recover --config /etc/lockd/lockd.yaml --yes`,
-		Flags: append(config.Flags("data-dir", "token-floor", "no-wait"), localnode.ConfigFlag(), embargoFlag(),
+		Flags: append(config.Flags("data-dir", "token-floor", "no-wait"), localnode.ConfigFlag(), datadir.EmbargoFlag(),
 			&cli.BoolFlag{Name: "yes", Usage: "Skip the confirmation prompt"}),
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
 			if _, err := c.Args(); err != nil {
@@ -69,7 +70,7 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	beforeWriting := func() { actAsOwner(c.Context, settings.DataDir, func() error { return nil }) }
+	beforeWriting := func() { datadir.ActAsOwner(c.Context, settings.DataDir, func() error { return nil }) }
 	options := lockd.RecoverOptions{
 		DataDir: settings.DataDir, TokenFloor: settings.TokenFloor,
 		Confirm: func(r lockd.Recovery) error {
@@ -80,7 +81,7 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 			return nil
 		},
 	}
-	if options.WaitFor, options.NoWait, err = c.parseEmbargo(settings.NoWait); err != nil {
+	if options.WaitFor, options.NoWait, err = datadir.ParseEmbargo(c.Context, settings.NoWait); err != nil {
 		return err
 	}
 	if c.Verbose {
@@ -95,9 +96,9 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 		return err
 	}
 	c.Warn(result.Warnings...)
-	c.warnIfClockUnsynchronized(options.TokenFloor)
+	datadir.WarnIfClockUnsynchronized(c.Context, options.TokenFloor)
 	if c.JSON {
-		c.printEmbargo(result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
+		datadir.PrintEmbargo(c.Context, result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
 		return c.PrintJSON(recoveryView{
 			Name:          result.Name,
 			ClusterName:   result.ClusterName,
@@ -117,9 +118,9 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 	}
 	c.Infof("recovered %s as node %s of a new cluster %q at index %d; new fencing tokens start above %d",
 		options.DataDir, result.Name, result.ClusterName, result.Index, result.Seed)
-	c.printEmbargo(result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
-	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
-	c.printNextSteps(result.Name, result.Before)
+	datadir.PrintEmbargo(c.Context, result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
+	datadir.WarnAboutKeysWithoutExpiry(c.Context, result.KeysWithoutExpiry)
+	datadir.PrintNextSteps(c.Context, result.Name, result.Before)
 	return nil
 }
 

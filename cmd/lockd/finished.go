@@ -3,12 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 )
 
@@ -43,7 +42,7 @@ func describeFinished(h client.Holder) string {
 	return cmp.Or(h.Identity, apitypes.UnnamedClient) + " has " + apitypes.DescribeHolderLiveness(h)
 }
 
-// lookUpPreviousHold is like describePreviousHold, for a lock that is not in use. Only the history
+// lookUpPreviousHold is like lockview.DescribePreviousHold, for a lock that is not in use. Only the history
 // has the previous hold of such a lock.
 func lookUpPreviousHold(ctx context.Context, cl *client.Client, name string) string {
 	q := client.HistoryQuery{Name: name, Since: time.Now().Add(-maxPreviousHoldAge), Limit: 1}
@@ -59,7 +58,7 @@ func lookUpPreviousHold(ctx context.Context, cl *client.Client, name string) str
 	return cmp.Or(describeLastHold(name, writers), describeLastHold(name, h))
 }
 
-// describeLastHold is like describePreviousHold, for the hold in h that ended last. The holds must
+// describeLastHold is like lockview.DescribePreviousHold, for the hold in h that ended last. The holds must
 // not overlap, so that their order does not depend on a clock.
 func describeLastHold(name string, h client.History) string {
 	var last client.HoldRecord
@@ -71,54 +70,5 @@ func describeLastHold(name string, h client.History) string {
 	if slices.ContainsFunc(h.Summaries, func(s client.HistorySummary) bool { return s.To.After(last.Ended) }) {
 		return ""
 	}
-	return describePreviousHold(name, last.How, last.Result)
-}
-
-// describePreviousHold refers to the history if a hold was lost or its work did not succeed.
-// Otherwise it returns "".
-func describePreviousHold(name string, how client.EndReason, r client.Result) string {
-	var text string
-	switch {
-	case r.Outcome == client.OutcomeFailed:
-		text = "The previous run failed"
-	case how == client.EndExpired && r.Message != "": // the holder gave the lock up, as after a time limit
-		return fmt.Sprintf("The previous run was interrupted: %q", r.Message) + referToHistory(name)
-	case how == client.EndExpired:
-		text = "The previous hold expired"
-	case how == client.EndBroken:
-		text = "The previous hold was broken"
-	case r.Outcome == client.OutcomeInterrupted:
-		text = "The previous run was interrupted"
-	default:
-		return ""
-	}
-	if r.Outcome == client.OutcomeInterrupted && (how == client.EndExpired || how == client.EndBroken) {
-		text += ", so its run was interrupted"
-	}
-	if r.Outcome.Unfinished() && r.HasExitCode {
-		text += fmt.Sprintf(" (exit code %d)", r.ExitCode)
-	}
-	return text + referToHistory(name)
-}
-
-func referToHistory(name string) string {
-	return ". For details, run:\n  " + output.Sanitize(formatCommand("history", name))
-}
-
-// describeUnfinishedRun is like describePreviousHold, for a lock that is in use. It returns "" if
-// the last run is still listed as a holder, because that holder's details include its outcome.
-func describeUnfinishedRun(l client.LockInfo) string {
-	isListed := slices.ContainsFunc(l.Holders, func(h client.Holder) bool { return h.Token == l.Last.Token })
-	if isListed || !l.LastResult.Outcome.Unfinished() {
-		return ""
-	}
-	return describePreviousHold(l.Name, l.Last.How, l.LastResult)
-}
-
-// paragraph returns text as lines that follow an empty line, or "" if text is empty.
-func paragraph(text string) string {
-	if text == "" {
-		return ""
-	}
-	return "\n" + text + "\n"
+	return lockview.DescribePreviousHold(name, last.How, last.Result)
 }

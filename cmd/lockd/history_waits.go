@@ -233,7 +233,7 @@ func (c *cmdContext) printLongestWait(
 	for _, line := range describeLongestWait(q, h, lookUp) {
 		if !output.IsTerminal(c.Stdout) {
 			c.Infof("%s", line)
-		} else if _, err := fmt.Fprintln(c.Stdout, wrapText(line, c.textWidth())); err != nil {
+		} else if _, err := fmt.Fprintln(c.Stdout, output.WrapText(line, c.TextWidth())); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/internal/security/impersonate"
 	"github.com/lockd/lockd/internal/test/tier"
 )
@@ -65,7 +65,7 @@ func TestWhyAndBreakDescribeKeys(t *testing.T) {
 			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
 			checkWidth(t, out)
 			fmt.Fprintf(&all, "-- %s --\n%s\nbreak: %s\n", incident.name, out,
-				strings.Join(explainBreak(e.Lock.Name, incident.holder, 30*s, 0), "\nbreak: "))
+				strings.Join(lockview.ExplainBreak(e.Lock.Name, incident.holder, 30*s, 0), "\nbreak: "))
 		}
 	})
 	checkGolden(t, "why_keys.txt", all.String())
@@ -75,7 +75,7 @@ func TestKubernetesRecordIsOmittedFromText(t *testing.T) {
 	h := sampleKey("kubernetes", time.Second, 14*time.Second)
 	h.Value = []byte(`{"spec":{}}`)
 	info := client.LockInfo{Name: "ns/a", Holders: []client.Holder{h}}
-	out := mustCapture(t, false, func(c *cmdContext) error { return c.printLock(info) })
+	out := mustCapture(t, false, func(c *cmdContext) error { return lockview.PrintLock(&c.Printer, info) })
 	if strings.Contains(out, "spec") {
 		t.Errorf("show prints the record:\n%s", out)
 	}
@@ -85,13 +85,6 @@ func TestKubernetesRecordIsOmittedFromText(t *testing.T) {
 	}, nil)
 	if want := "ns/a  renewed by web1 on 10.0.0.7, token 7"; got != want {
 		t.Errorf("watch prints %q, want %q", got, want)
-	}
-}
-
-func TestEstimateOfShortWait(t *testing.T) {
-	got := output.FormatEstimate(client.Explanation{Expected: 120 * time.Millisecond, Holds: 5})
-	if want := "about 120ms, based on the last 5 holds"; got != want {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

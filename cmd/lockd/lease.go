@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -138,7 +139,7 @@ func runLeaseRenew(ctx context.Context, c *cmdContext) error {
 		}
 		if b := l.Broken(); b != nil {
 			c.Warn(fmt.Sprintf("the lease on %q is being broken %s; release it within %s",
-				l.Ref().Name, describeBreak(b), textvalue.ApproxDuration(max(time.Until(b.Until), 0))))
+				l.Ref().Name, lockview.DescribeBreak(b), textvalue.ApproxDuration(max(time.Until(b.Until), 0))))
 		}
 		return l, nil
 	})
@@ -188,7 +189,7 @@ func runLeaseTake(ctx context.Context, c *cmdContext) error {
 
 func runLeaseShow(ctx context.Context, c *cmdContext) error {
 	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
-		info, err := cl.Get(ctx, ref.Name, client.Limit(maxListed), client.WithLiveness())
+		info, err := cl.Get(ctx, ref.Name, client.Limit(lockview.MaxListed), client.WithLiveness())
 		if err != nil {
 			return err
 		}
@@ -199,6 +200,6 @@ func runLeaseShow(ctx context.Context, c *cmdContext) error {
 			return fmt.Errorf("lease on %q: %w", ref.Name, client.ErrNotHeld)
 		}
 		info.Holders = info.Holders[i : i+1]
-		return c.printLock(info)
+		return lockview.PrintLock(&c.Printer, info)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 )
 
 // withLease calls f with the lease in the REFERENCE argument.
@@ -75,7 +76,7 @@ func (c *cmdContext) invalidLeaseRef(arg string, err error) error {
 		arg = "NAME"
 	}
 	return c.UsageErrorf("%v\nwithout the reference, verify that the owner has finished and run: %s",
-		err, formatCommand("break", arg, "--now"))
+		err, output.FormatCommand("break", arg, "--now"))
 }
 
 // findLeaseName returns the name of a lock that starts with the first of words and was granted

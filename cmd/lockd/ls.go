@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
@@ -191,7 +191,7 @@ func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add fun
 		l = c.NewList("name", "KIND", "HELD", "WAITING", "TOKEN", "AGE", "STATUS", "holder")
 		add = func(s client.Summary) error {
 			age, status, holder := c.holderCells(s)
-			return l.Add(apitypes.NewListedLock(s), s.Name, formatKind(s.Slots), strconv.Itoa(s.Held),
+			return l.Add(apitypes.NewListedLock(s), s.Name, lockview.FormatKind(s.Slots), strconv.Itoa(s.Held),
 				strconv.Itoa(s.Waiting), strconv.FormatUint(s.Newest, 10), age, status, holder)
 		}
 	}
@@ -255,11 +255,4 @@ func (c *cmdContext) printListHint(ctx context.Context, cl *client.Client, prefi
 			break
 		}
 	}
-}
-
-func formatKind(slots int) string {
-	if slots > 0 {
-		return fmt.Sprintf("%d slots", slots)
-	}
-	return "lock"
 }

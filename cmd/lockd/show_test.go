@@ -6,6 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 )
 
 // sampleLock returns a lock with holders, a lease and a waiter, to cover all of the output.
@@ -47,7 +48,7 @@ func sampleLock() client.LockInfo {
 
 func TestPrintLock(t *testing.T) {
 	for name, asJSON := range map[string]bool{"show.txt": false, "show.json": true} {
-		out, err := captureOutput(asJSON, func(c *cmdContext) error { return c.printLock(sampleLock()) })
+		out, err := captureOutput(asJSON, func(c *cmdContext) error { return lockview.PrintLock(&c.Printer, sampleLock()) })
 		if err != nil {
 			t.Fatal(err)
 		}

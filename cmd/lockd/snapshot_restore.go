@@ -6,19 +6,16 @@ import (
 	"log/slog"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/datadir"
 	"github.com/lockd/lockd/cmd/lockd/internal/grouprestore"
 	"github.com/lockd/lockd/cmd/lockd/internal/localnode"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
-	"github.com/lockd/lockd/internal/locktable"
-	"github.com/lockd/lockd/internal/platform/host"
-	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd"
 )
@@ -46,7 +43,7 @@ new fencing token is higher than all tokens of the old cluster. If that cluster
 warned that its tokens were ahead of the clock, pass the --token-floor from the
 warning.
 
-` + embargoHelp + `
+` + datadir.EmbargoHelp + `
 
 --group is for nodes that all run this command before every start, as the pods
 of the Helm chart do. The first node verifies the snapshot and waits until all
@@ -60,7 +57,7 @@ lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 		Flags: append(
 			config.Flags("name", "cluster-name", "data-dir", "initial-cluster", "token-floor", "no-wait"),
 			localnode.ConfigFlag(),
-			embargoFlag(),
+			datadir.EmbargoFlag(),
 			&cli.BoolFlag{
 				Name: "replace",
 				Usage: "Restore even if the data directory contains a stopped node's data. The old data is kept as " +
@@ -72,89 +69,6 @@ lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 		),
 		Action: p.action(runSnapshotRestore),
 	}
-}
-
-// embargoHelp explains the embargo in the help of the restore and recover commands.
-const embargoHelp = `The new cluster starts with an embargo: a period in which it grants no locks,
-because a client may still rely on a lock of the old cluster. By default, the
-embargo lasts until you run "lockd cluster end-wait", or for 30 days, which is
-the maximum lease TTL.
-
---wait sets the length of the embargo instead. Set it to the longest TTL of any
-session, lease or gateway key, plus the gateway's --timeout. --no-wait skips the
-embargo. Use it only if the old cluster has been down for longer than that.`
-
-func embargoFlag() cli.Flag {
-	return &cli.DurationFlag{
-		Name:        "wait",
-		Usage:       "Length of the embargo: the new cluster grants no locks for `DURATION` after it starts",
-		DefaultText: "until end-wait",
-	}
-}
-
-// parseEmbargo returns the embargo duration from --wait, or zero to select the default. The
-// disabled result is true if the user has turned off the embargo with --no-wait or --wait 0.
-func (c *cmdContext) parseEmbargo(noWait bool) (duration time.Duration, disabled bool, err error) {
-	duration = c.Flags.Duration("wait")
-	switch isSet := c.Flags.IsSet("wait"); {
-	case isSet && noWait:
-		return 0, false, c.UsageErrorf("--wait and --no-wait are mutually exclusive")
-	case duration < 0:
-		return 0, false, c.UsageErrorf("invalid --wait %v: must not be negative", duration)
-	case isSet && duration == 0:
-		return 0, true, nil
-	}
-	return duration, noWait, nil
-}
-
-// printEmbargo explains how long a new cluster will grant no locks. If the old cluster was itself
-// under an embargo, oldEmbargo is the time that remained of it. longestTTL is the longest TTL in
-// the restored data.
-func (c *cmdContext) printEmbargo(embargo, oldEmbargo, longestTTL time.Duration) {
-	length := textvalue.ApproxDuration(embargo)
-	ttl := textvalue.FormatDuration((longestTTL + time.Second - 1).Truncate(time.Second)) // rounded up
-	switch {
-	case embargo >= locktable.MaxLeaseTTL:
-		c.Infof(`the new cluster will grant no locks until you run "lockd cluster end-wait", or for %v`, length)
-		c.Infof("run it once the old cluster has been stopped for longer than the longest TTL of any session, " +
-			"lease or key; --wait sets that time in advance")
-	case embargo == 0:
-		c.Infof("locks will be granted as soon as the new cluster starts; " +
-			"make sure that no client still relies on a lock of the old cluster")
-	default:
-		c.Infof("the new cluster will grant no locks for %v after it starts; a session, lease or key of the old "+
-			"cluster with a longer TTL can overlap with a new holder", length)
-		c.Infof("to start granting locks earlier, run on the new cluster: lockd cluster end-wait")
-	}
-	switch {
-	case embargo < longestTTL:
-		c.Infof("warning: the embargo is shorter than the longest TTL in the data, which is %s", ttl)
-	case embargo >= locktable.MaxLeaseTTL && longestTTL > 0:
-		c.Infof("the longest TTL in the data suggests --wait %s, but later leases may be longer", ttl)
-	}
-	if embargo < oldEmbargo {
-		c.Infof("warning: this shortens the embargo from an earlier restore or recovery, which had %v left",
-			textvalue.ApproxDuration(oldEmbargo))
-	}
-}
-
-// warnIfClockUnsynchronized reports a clock that may be too low a source of tokens. That is not an
-// error, because the kernel of a virtual machine often reports a correct clock as unsynchronized.
-func (c *cmdContext) warnIfClockUnsynchronized(tokenFloor uint64) {
-	if sync := host.ClockSync(); sync.Known && !sync.Synced && tokenFloor == 0 {
-		c.Infof("warning: this host's clock is not synchronized, and new fencing tokens come from it; check that "+
-			"%s is correct, or start two more nodes before the embargo ends", time.Now().UTC().Format(time.RFC3339))
-	}
-}
-
-// printNextSteps explains how to start a restored or recovered cluster. oldDir is the directory to
-// which the node's previous files were moved, or "" if there were none.
-func (c *cmdContext) printNextSteps(name, oldDir string) {
-	if oldDir != "" {
-		c.Infof("the old files are kept in %s", oldDir)
-	}
-	c.Infof("next, start %s with its usual configuration", name)
-	c.Infof("then start the other nodes with their usual configuration and empty data directories")
 }
 
 func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
@@ -197,7 +111,7 @@ func (c *cmdContext) restore(ctx context.Context, options *lockd.RestoreOptions,
 		defer func() { _ = options.From.Close() }() // read only
 	}
 	if !c.Flags.IsSet("group") { // otherwise root has already created files in the group's directory
-		actAsOwner(c.Context, options.DataDir, func() error { return checkSourceAccess(options.From) })
+		datadir.ActAsOwner(c.Context, options.DataDir, func() error { return checkSourceAccess(options.From) })
 	}
 	progress := c.NewProgress("restoring")
 	options.Progress = func(bytesRead, totalBytes int64) {
@@ -234,16 +148,16 @@ func checkSourceAccess(source *os.File) error {
 	if nodestore.CheckOwners(source.Name()) != nil {
 		return fmt.Errorf("%s has files of another user", source.Name())
 	}
-	return checkReadable(source.Name())
+	return datadir.CheckReadable(source.Name())
 }
 
 func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Restored) error {
 	oldDataDir, tokenSeed := result.ArchiveDir, result.Seed
 	c.warnIfLogUnreadable(result.SnapshotInfo)
 	c.Warn(result.Warnings...)
-	c.warnIfClockUnsynchronized(opts.TokenFloor)
+	datadir.WarnIfClockUnsynchronized(c.Context, opts.TokenFloor)
 	if c.JSON {
-		c.printEmbargo(result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
+		datadir.PrintEmbargo(c.Context, result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
 		return c.PrintJSON(struct {
 			snapshotView
 			DataDir       string `json:"data_dir"`
@@ -259,24 +173,14 @@ func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Res
 	c.Infof("restored %s into %s as node %s of a new cluster %q with %s; new fencing tokens start above %d",
 		opts.Snapshot, opts.DataDir, opts.Name, opts.ClusterName, output.Plural(result.Locks, "lock", "locks"),
 		tokenSeed)
-	c.printEmbargo(result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
-	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
+	datadir.PrintEmbargo(c.Context, result.WaitFor, result.RemainingEmbargo, result.LongestTTL)
+	datadir.WarnAboutKeysWithoutExpiry(c.Context, result.KeysWithoutExpiry)
 	if !c.Flags.IsSet("group") {
-		c.printNextSteps(opts.Name, oldDataDir)
+		datadir.PrintNextSteps(c.Context, opts.Name, oldDataDir)
 	} else if oldDataDir != "" {
 		c.Infof("the old files are kept in %s", oldDataDir)
 	}
 	return nil
-}
-
-// warnAboutKeysWithoutExpiry reports keys that a restore or recovery may have brought back after
-// their clients deleted them.
-func (c *cmdContext) warnAboutKeysWithoutExpiry(count int) {
-	if count > 0 {
-		c.Infof(`the new cluster has %s without an expiry, which may belong to finished clients; `+
-			`"lockd ls" marks such keys with no-expiry, and "lockd break --now" frees them`,
-			output.Plural(count, "key", "keys"))
-	}
 }
 
 func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {
@@ -301,6 +205,6 @@ func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {
 	if c.Verbose {
 		opts.Logger = slog.New(slog.NewTextHandler(c.Stderr, nil))
 	}
-	opts.WaitFor, opts.NoWait, err = c.parseEmbargo(cfg.NoWait)
+	opts.WaitFor, opts.NoWait, err = datadir.ParseEmbargo(c.Context, cfg.NoWait)
 	return opts, err
 }

@@ -18,7 +18,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
-	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
@@ -214,7 +214,7 @@ func formatEvent(e client.Event, retained *client.HoldRecord) string {
 		text += e.Kind.String()
 	}
 	if e.Kind != client.EventGaveUp && e.By+e.ByAccount+e.Reason != "" { // the hold was broken
-		text += fmt.Sprintf("; by %s: %s", formatOperator(e.By, e.ByAccount), e.Reason)
+		text += fmt.Sprintf("; by %s: %s", lockview.FormatOperator(e.By, e.ByAccount), e.Reason)
 	}
 	if e.More > 0 {
 		text += fmt.Sprintf("; and %d more holders or waiters", e.More)
@@ -258,7 +258,7 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 	}
 	cmd := exec.CommandContext(ctx, path)
 	cmd.Args = argv
-	cmd.Env = lockcmd.MergeEnv(os.Environ(), vars)
+	cmd.Env = supervise.MergeEnv(os.Environ(), vars)
 	cmd.Stdout = c.Stdout
 	cmd.Stderr = c.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

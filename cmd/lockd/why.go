@@ -10,9 +10,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
@@ -83,7 +84,7 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		if c.Flags.Bool("stale") {
 			explain = cl.ExplainStale
 		}
-		w, err := explain(ctx, args[0], lockcmd.LockOptions(c.Flags)...)
+		w, err := explain(ctx, args[0], command.LockOptions(c.Flags)...)
 		// If the lock is a semaphore and no mode was chosen, explain a request for a slot.
 		if err == nil && w.Obstacle == client.ObstacleKind && !c.Flags.IsSet("slots") && !c.Flags.IsSet("shared") {
 			w, err = explain(ctx, args[0], client.Slots(w.Lock.Slots))
@@ -107,7 +108,7 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 
 // printPreviousHold refers to the history if the previous hold of a free lock did not end well.
 func (c *cmdContext) printPreviousHold(ctx context.Context, cl *client.Client, name string) error {
-	_, err := fmt.Fprint(c.Stdout, paragraph(lookUpPreviousHold(ctx, cl, name)))
+	_, err := fmt.Fprint(c.Stdout, output.Paragraph(lookUpPreviousHold(ctx, cl, name)))
 	return err
 }
 
@@ -139,19 +140,19 @@ func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 		}
 		return c.PrintJSON(out)
 	}
-	text, width := output.Sanitize(apitypes.Explain(e)), c.textWidth()
+	text, width := output.Sanitize(apitypes.Explain(e)), c.TextWidth()
 	if output.IsTerminal(c.Stdout) {
-		text = wrapText(text, width)
+		text = output.WrapText(text, width)
 	}
 	text += "\n"
 	isElection := len(e.Lock.Holders) == 1 && classifyHolder(e, job, e.Lock.Holders[0]) == holderLeader
 	if e.Holds > 0 && !isElection {
-		text += "expected wait: " + output.FormatEstimate(e) + "\n"
+		text += "expected wait: " + lockview.FormatEstimate(e) + "\n"
 	}
 	text += job.formatStatus(width)
 	switch {
 	case e.Obstacle == client.ObstacleQueue && len(e.Lock.Waiters) > 0:
-		text += "\n" + formatWaiterDetails(e.Lock.Waiters[0], 1, width)
+		text += "\n" + lockview.FormatWaiterDetails(e.Lock.Waiters[0], 1, width)
 		if slices.ContainsFunc(e.Lock.Holders, func(h client.Holder) bool { return blocksOwnSession(e.Lock, h) }) {
 			text += formatBlockers(e, job, width)
 		}
@@ -159,7 +160,7 @@ func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 		text += formatBlockers(e, job, width)
 	}
 	if e.Obstacle != client.ObstacleNone || e.Lock.Held > 0 { // see printPreviousHold for a free lock
-		text += paragraph(describeUnfinishedRun(e.Lock))
+		text += output.Paragraph(lockview.DescribeUnfinishedRun(e.Lock))
 	}
 	if _, err := fmt.Fprint(c.Stdout, text); err != nil {
 		return err
@@ -179,13 +180,13 @@ func formatBlockers(e client.Explanation, job jobRow, width int) string {
 	holders = holders[:min(len(holders), maxExplainedHolders)]
 	var b strings.Builder
 	for _, h := range holders {
-		details := detailBlock{width: width}
+		details := lockview.DetailBlock{Width: width}
 		if h.Retained == client.EndUnknown {
-			details.add("held for", textvalue.ApproxDuration(h.Since))
-			details.add("history", formatTypicalHold(e, h))
+			details.Add("held for", textvalue.ApproxDuration(h.Since))
+			details.Add("history", formatTypicalHold(e, h))
 		}
 		advice, command := advise(e, job, h)
-		fmt.Fprintf(&b, "\n%s%s\n%s\n", formatHolderDetails(h, width), details.text.String(), wrapText(advice, width))
+		fmt.Fprintf(&b, "\n%s%s\n%s\n", lockview.FormatHolderDetails(h, width), details.Text.String(), output.WrapText(advice, width))
 		if command != "" {
 			fmt.Fprintf(&b, "  %s\n", output.Sanitize(command))
 		}

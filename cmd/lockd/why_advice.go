@@ -3,10 +3,10 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -90,7 +90,7 @@ func blocksOwnSession(l client.LockInfo, h client.Holder) bool {
 func advise(e client.Explanation, job jobRow, h client.Holder) (advice, command string) {
 	expiresIn := textvalue.ApproxDuration(h.Liveness.ExpiresIn)
 	breakCommand := func(flags string) string {
-		return formatCommand("break", e.Lock.Name, fmt.Sprintf("--token %d %s", h.Token, flags))
+		return output.FormatCommand("break", e.Lock.Name, fmt.Sprintf("--token %d %s", h.Token, flags))
 	}
 	if h.IsKey {
 		advice, flags := adviseOnKey(e, job, h)
@@ -196,13 +196,4 @@ func formatTypicalHold(e client.Explanation, h client.Holder) string {
 		text += fmt.Sprintf("; this hold is %d times longer", int64(h.Since/e.TypicalHold))
 	}
 	return text
-}
-
-// formatCommand returns the command line that runs a lockd command on the named lock.
-func formatCommand(command, name string, flags ...string) string {
-	args := slices.Concat([]string{textvalue.ShellQuote(name)}, flags)
-	if strings.HasPrefix(name, "-") {
-		args = slices.Concat(flags, []string{"--", textvalue.ShellQuote(name)})
-	}
-	return "lockd " + command + " " + strings.Join(args, " ")
 }

@@ -21,8 +21,8 @@ const (
 func (c *cmdContext) printAvailableSemaphore(ctx context.Context, cl *client.Client, e client.Explanation) error {
 	name := e.Lock.Name
 	job := c.lookUpJob(ctx, cl, name)
-	note := "\n" + wrapText("The lock is a semaphore, so exclusive and shared requests fail. "+
-		"To Redis and Kubernetes clients, it appears to be held.", c.textWidth()) + "\n"
+	note := "\n" + output.WrapText("The lock is a semaphore, so exclusive and shared requests fail. "+
+		"To Redis and Kubernetes clients, it appears to be held.", c.TextWidth()) + "\n"
 	if e.Lock.Held > 0 {
 		if err := c.printExplanation(e, job); err != nil {
 			return err
@@ -32,7 +32,7 @@ func (c *cmdContext) printAvailableSemaphore(ctx context.Context, cl *client.Cli
 	}
 	_, err := fmt.Fprintf(c.Stdout,
 		"%q is free: only a request for a slot would be granted\n%sTo make it an ordinary lock, run:\n  %s reset\n%s",
-		name, note, output.Sanitize(formatCommand("slots", name)), job.formatStatus(c.textWidth()))
+		name, note, output.Sanitize(output.FormatCommand("slots", name)), job.formatStatus(c.TextWidth()))
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (c *cmdContext) printPrefixedKeys(ctx context.Context, cl *client.Client, n
 		}
 		info, err := cl.Get(ctx, lock.Name, options...)
 		if err == nil && len(info.Holders) > 0 && info.Holders[0].IsKey {
-			commands = append(commands, output.Sanitize(formatCommand("why", lock.Name)))
+			commands = append(commands, output.Sanitize(output.FormatCommand("why", lock.Name)))
 		}
 	}
 	if len(commands) == 0 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 )
 
@@ -35,29 +36,29 @@ func (j jobRow) formatStatus(width int) string {
 	if !j.Status.Failing() && j.Schedule == "" {
 		return ""
 	}
-	details := detailBlock{width: width}
+	details := lockview.DetailBlock{Width: width}
 	if j.Schedule != "" {
-		details.add("schedule", j.Schedule)
+		details.Add("schedule", j.Schedule)
 	}
 	if run := j.Last; run != nil && run.Result.Outcome != client.OutcomeUnknown {
 		result := describeResultWithMessage(run.Result)
 		if !run.Ended.IsZero() {
 			result += " (" + formatAgo(run.Ended, j.now) + ")"
 		}
-		details.add("last run", result)
+		details.Add("last run", result)
 	}
-	details.add("success", j.formatPast(j.LastSuccess))
+	details.Add("success", j.formatPast(j.LastSuccess))
 	if !j.Missed.IsZero() {
-		details.add("missed", "the period until "+j.formatPast(j.Missed))
+		details.Add("missed", "the period until "+j.formatPast(j.Missed))
 	}
 	if !j.Due.IsZero() && j.now.After(j.Due) {
-		details.add("due", j.formatPast(j.Due))
+		details.Add("due", j.formatPast(j.Due))
 	}
-	text := fmt.Sprintf("\njob status: %s\n%s", j.Status, details.text.String())
+	text := fmt.Sprintf("\njob status: %s\n%s", j.Status, details.Text.String())
 	isLate := j.Status == client.JobOverdue || j.Status == client.JobMissed
 	if isLate && j.Running == nil {
-		text += paragraph("Check the job's scheduler. If the job is retired, run:\n  " +
-			output.Sanitize(formatCommand("jobs forget", j.Name)))
+		text += output.Paragraph("Check the job's scheduler. If the job is retired, run:\n  " +
+			output.Sanitize(output.FormatCommand("jobs forget", j.Name)))
 	}
 	return text
 }

@@ -13,6 +13,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/test/fields"
 	"github.com/lockd/lockd/internal/test/tier"
@@ -142,7 +144,7 @@ func TestSuggestedCommandQuotesName(t *testing.T) {
 		"a'$(id)b":    `lockd break 'a'\''$(id)b' --now`,
 		"-a":          "lockd break --now -- -a",
 	} {
-		if got := formatCommand("break", name, "--now"); got != want {
+		if got := output.FormatCommand("break", name, "--now"); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -163,7 +165,7 @@ func TestShowHolderFields(t *testing.T) {
 		samples := []client.Holder{disconnected, lease, retained, sampleKey("redis", time.Hour, 0)}
 		fields.Check(t, samples, omitted, func(h client.Holder) string {
 			info := client.LockInfo{Holders: []client.Holder{h}}
-			return mustCapture(t, false, func(c *cmdContext) error { return c.printLock(info) })
+			return mustCapture(t, false, func(c *cmdContext) error { return lockview.PrintLock(&c.Printer, info) })
 		})
 	})
 }
@@ -180,7 +182,7 @@ func TestShowWaiterFields(t *testing.T) {
 	}
 	fields.Check(t, []client.Waiter{sample}, omitted, func(w client.Waiter) string {
 		info := client.LockInfo{Waiters: []client.Waiter{w}}
-		return mustCapture(t, false, func(c *cmdContext) error { return c.printLock(info) })
+		return mustCapture(t, false, func(c *cmdContext) error { return lockview.PrintLock(&c.Printer, info) })
 	})
 }
 
@@ -201,7 +203,7 @@ func TestClientTextIsInertInWhyAndShow(t *testing.T) {
 	queued := held
 	queued.Obstacle = client.ObstacleQueue
 	for name, printResult := range map[string]func(*cmdContext) error{
-		"show":       func(c *cmdContext) error { return c.printLock(held.Lock) },
+		"show":       func(c *cmdContext) error { return lockview.PrintLock(&c.Printer, held.Lock) },
 		"why held":   func(c *cmdContext) error { return c.printExplanation(held, jobRow{}) },
 		"why queued": func(c *cmdContext) error { return c.printExplanation(queued, jobRow{}) },
 	} {

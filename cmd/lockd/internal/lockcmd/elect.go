@@ -100,7 +100,7 @@ func runElect(ctx context.Context, c *runner) error {
 				if err := c.pauseAfterLoss(ctx, sigs, err, penalty.endTerm(c.check)); err != nil {
 					return err
 				}
-				req.options = LockOptions(c.Flags)
+				req.options = command.LockOptions(c.Flags)
 				if _, wasStuck := errors.AsType[supervise.StuckError](err); wasStuck || penalty.isActive() {
 					req.options = append(req.options, client.Priority(0))
 				}

@@ -10,6 +10,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/service"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 )
 
 // commandEnv returns the inherited environment plus the variables that describe the lock.
@@ -35,22 +36,11 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 	}
 	vars = append(vars, c.SecurityEnv()...)
 	if parent := traceParent(ctx); parent != "" {
-		vars = append(vars, traceParentVariable+"="+parent)
+		vars = append(vars, supervise.TraceParentVariable+"="+parent)
 	}
-	env := MergeEnv(os.Environ(), vars)
+	env := supervise.MergeEnv(os.Environ(), vars)
 	if req.isService { // systemd accepts notifications only from lockd
 		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, service.SocketVariable+"=") })
 	}
 	return env
-}
-
-// MergeEnv returns the inherited variables followed by the overrides. An override replaces an
-// inherited variable with the same name. An inherited TRACEPARENT is always dropped.
-func MergeEnv(inherited, overrides []string) []string {
-	env := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool {
-		name, _, _ := strings.Cut(v, "=")
-		hasSameName := func(o string) bool { return strings.HasPrefix(o, name+"=") }
-		return name == traceParentVariable || slices.ContainsFunc(overrides, hasSameName)
-	})
-	return append(env, overrides...)
 }

@@ -6,10 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -88,7 +87,7 @@ func (c *runner) completeRequest(req *lockRequest) error {
 			return err
 		}
 	}
-	req.options = append(LockOptions(c.Flags), c.runOptions(req)...)
+	req.options = append(command.LockOptions(c.Flags), c.runOptions(req)...)
 	return nil
 }
 
@@ -157,39 +156,6 @@ func (c *runner) validateCommandFlags(req *lockRequest) error {
 		return c.UsageErrorf("--stop-time requires a COMMAND")
 	}
 	return nil
-}
-
-// LockOptions returns the client options that the flags select.
-func LockOptions(f *cli.Context) []client.Option {
-	var options []client.Option
-	if f.Bool("shared") {
-		options = append(options, client.Shared())
-	}
-	if n := f.Int("slots"); n > 0 {
-		options = append(options, client.Slots(n))
-	}
-	if n := f.Int("take"); n > 0 {
-		options = append(options, client.SlotCount(n))
-	}
-	if n := f.Int("priority"); n != 0 {
-		options = append(options, client.Priority(n))
-	}
-	if d := f.Duration("at-least"); d > 0 {
-		options = append(options, client.AtLeast(d))
-	}
-	if f.Bool("retry-failed") {
-		options = append(options, client.RetryFailed())
-	}
-	if d := f.Duration("expect-every"); d > 0 {
-		options = append(options, client.ExpectEvery(d))
-	}
-	if d := f.Duration("lock-delay"); d != 0 {
-		options = append(options, client.LockDelay(d))
-	}
-	if f.IsSet("value") {
-		options = append(options, client.Value([]byte(f.String("value"))))
-	}
-	return options
 }
 
 // maxProgramLen is the maximum length of a program name in bytes, as defined by the protocol.

@@ -9,14 +9,12 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 )
 
-// Environment variables that pass the W3C trace context to child processes.
-const (
-	traceParentVariable = "TRACEPARENT"
-	traceStateVariable  = "TRACESTATE"
-)
+// traceStateVariable passes the W3C trace state to child processes.
+const traceStateVariable = "TRACESTATE"
 
 // tracing is the telemetry of one lockd process.
 type tracing struct {
@@ -38,12 +36,12 @@ func (c *runner) startTracing(ctx context.Context, req *lockRequest) context.Con
 		}
 		report("warning: telemetry configuration: %v", t.Err)
 	}
-	inherited := os.Getenv(traceParentVariable)
+	inherited := os.Getenv(supervise.TraceParentVariable)
 	parent := propagation.TraceContext{}.Extract(ctx,
 		propagation.MapCarrier{"traceparent": inherited, "tracestate": os.Getenv(traceStateVariable)})
 	ctx, endSpan := t.StartProcessSpan(parent, "lockd."+strings.Join(c.Path(), "."), "", req.names)
 	if inherited != "" && traceParent(parent) == "" && traceParent(ctx) != "" {
-		c.Noticef("ignoring invalid %s %q; starting a new trace", traceParentVariable, inherited)
+		c.Noticef("ignoring invalid %s %q; starting a new trace", supervise.TraceParentVariable, inherited)
 	}
 	c.tracing = tracing{t, endSpan}
 	return ctx

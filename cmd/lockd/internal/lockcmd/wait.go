@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/sleep"
@@ -162,7 +163,7 @@ func formatWaitStatus(e client.Explanation, width int) string {
 	}
 	prefix += "held by "
 	suffix := " for " + textvalue.ApproxDuration(h.Since)
-	if output.IsSilent(h) {
+	if lockview.IsSilent(h) {
 		suffix = ", " + h.Liveness.State.String()
 	}
 	if more := e.Lock.Held - 1; more > 0 {
@@ -179,9 +180,9 @@ func formatWaitReason(explanation client.Explanation) string {
 	}
 	text := formatObstacle(explanation, position)
 	if explanation.Holds > 0 { // number of past holds on which the estimate is based
-		text += "; expected wait: " + output.FormatEstimate(explanation)
+		text += "; expected wait: " + lockview.FormatEstimate(explanation)
 	}
-	if holders := explanation.Lock.Holders; len(holders) > 0 && output.IsSilent(holders[0]) {
+	if holders := explanation.Lock.Holders; len(holders) > 0 && lockview.IsSilent(holders[0]) {
 		text += "; holder " + apitypes.DescribeLiveness(holders[0].Liveness)
 	}
 	return text

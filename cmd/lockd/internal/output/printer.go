@@ -52,3 +52,11 @@ func (p *Printer) PrintJSON(v any) error {
 	_, err = fmt.Fprintf(p.Stdout, "%s\n", apitypes.EscapeControls(b))
 	return err
 }
+
+// TextWidth returns the width at which to wrap text on standard output.
+func (p *Printer) TextWidth() int {
+	if width := Width(p.Stdout); width > 0 {
+		return width
+	}
+	return DefaultWidth
+}

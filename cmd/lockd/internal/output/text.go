@@ -2,9 +2,12 @@ package output
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // Sanitize replaces control characters and bidirectional marks with spaces, so that untrusted text
@@ -70,4 +73,26 @@ func FormatBytes(n int64) string {
 	default:
 		return fmt.Sprintf("%.2f GiB", float64(n)/(1<<30))
 	}
+}
+
+// FormatCommand returns the command line that runs a lockd command on the named lock.
+func FormatCommand(command, name string, flags ...string) string {
+	args := slices.Concat([]string{textvalue.ShellQuote(name)}, flags)
+	if strings.HasPrefix(name, "-") {
+		args = slices.Concat(flags, []string{"--", textvalue.ShellQuote(name)})
+	}
+	return "lockd " + command + " " + strings.Join(args, " ")
+}
+
+// Paragraph returns text as lines that follow an empty line, or "" if text is empty.
+func Paragraph(text string) string {
+	if text == "" {
+		return ""
+	}
+	return "\n" + text + "\n"
+}
+
+// WrapText sanitizes text and breaks it into lines of at most width columns.
+func WrapText(text string, width int) string {
+	return strings.Join(Wrap(Sanitize(text), width), "\n")
 }

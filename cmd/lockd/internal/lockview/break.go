@@ -1,4 +1,4 @@
-package main
+package lockview
 
 import (
 	"cmp"
@@ -6,14 +6,13 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-// formatOperator returns an operator's self-reported name, followed by the authenticated identity
+// FormatOperator returns an operator's self-reported name, followed by the authenticated identity
 // if there is one.
-func formatOperator(by, account string) string {
+func FormatOperator(by, account string) string {
 	by = cmp.Or(by, "an operator")
 	if account == "" {
 		return by
@@ -21,19 +20,19 @@ func formatOperator(by, account string) string {
 	return fmt.Sprintf("%s (authenticated as %s)", by, account)
 }
 
-// describeBreak returns a phrase such as `by root@db1, reason "stuck"`.
-func describeBreak(b *client.BrokenError) string {
-	text := "by " + formatOperator(b.By, b.Account)
+// DescribeBreak returns a phrase such as `by root@db1, reason "stuck"`.
+func DescribeBreak(b *client.BrokenError) string {
+	text := "by " + FormatOperator(b.By, b.Account)
 	if b.Reason != "" {
 		text += fmt.Sprintf(", reason %q", b.Reason)
 	}
 	return text
 }
 
-// explainBreak returns the messages that state how long a break with the given grace period can
+// ExplainBreak returns the messages that state how long a break with the given grace period can
 // take, and why. The holder h was read before the break. The ttl argument is the TTL of its
 // session, or 0 if that is unknown.
-func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines []string) {
+func ExplainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines []string) {
 	approx := textvalue.ApproxDuration
 	addf := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	if h.Broken != nil {
@@ -42,7 +41,7 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 		if grace < remaining {
 			effect = "this break replaces it, because its grace period ends first"
 		}
-		addf("%q is already being broken %s; %s", name, describeBreak(h.Broken), effect)
+		addf("%q is already being broken %s; %s", name, DescribeBreak(h.Broken), effect)
 		grace = min(grace, remaining)
 	}
 	if h.IsKey {
@@ -60,7 +59,7 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 		}
 		return lines
 	}
-	if l := h.Liveness; output.IsSilent(h) {
+	if l := h.Liveness; IsSilent(h) {
 		addf("%s holds %q (held for %s) and cannot be notified now: %s",
 			h.Identity, name, approx(h.Since), apitypes.DescribeLiveness(l))
 		if l.ExpiresIn > 0 {
@@ -83,7 +82,7 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 	return lines
 }
 
-// explainKeyBreak is the part of explainBreak that applies to a key.
+// explainKeyBreak is the part of ExplainBreak that applies to a key.
 func explainKeyBreak(name string, h client.Holder) []string {
 	approx := textvalue.ApproxDuration
 	holder := fmt.Sprintf("%s holds %q as a %s (held for %s) and cannot be notified",

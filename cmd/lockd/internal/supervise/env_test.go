@@ -1,4 +1,4 @@
-package lockcmd
+package supervise
 
 import (
 	"fmt"

@@ -1,0 +1,3 @@
+// Package lockview describes locks, holders, waiters and breaks in the text that several groups of
+// commands print. It sends no requests.
+package lockview
