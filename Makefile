@@ -130,7 +130,7 @@ fix: $(LINT) ## Format the source and apply automatic lint fixes
 	$(LINT) run --fix ./...
 
 # The example trace in docs/tracing.md differs in every run, so it is regenerated separately:
-# REWRITE=1 go test ./cmd/lockd -run TestTracingRecipe
+# REWRITE=1 go test ./cmd/lockd/internal/e2etest -run TestTracingRecipe
 # Two packages rewrite docs/metrics.md, hence -p=1.
 manual: ## Regenerate the generated sections of the docs
 	REWRITE=1 $(GO) test -count=1 -p=1 -run '(Page|AreDocumented|Specification)$$' -skip TracingRecipe \

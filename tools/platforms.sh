@@ -62,7 +62,7 @@ prepare_wine() {
 test_windows() {
 	prepare_wine
 	local flags=(-overlay "$tmp/wine.json" -exec wine -short)
-	GOOS=windows run_tests "${flags[@]}" -run '^TestDevNode' ./cmd/lockd
+	GOOS=windows run_tests "${flags[@]}" -run '^TestDevNode' ./cmd/lockd/internal/servecmd
 	echo 'skipping TestDependencies: it needs the go command for Windows'
 	GOOS=windows run_tests "${flags[@]}" -run . -skip '^TestDependencies$' \
 		./client/go{,/cron,/guard,/lockdtest} ./cmd/lockd/internal/lockcmd ./internal/platform/proctree

@@ -164,7 +164,7 @@ suite_bench() { # the tests of the benchmarks
 
 suite_bootstrap() { # five nodes form a cluster amid crashes and partitions: RUNS=30 on fake time, PROCESSES=3
 	LOCKD_FORMING=${RUNS:-30} run_tests '^TestBootstrapRaces$' ./lockd/
-	LOCKD_FORMING=${PROCESSES:-3} run_tests '^TestBootstrapWithProcesses$' ./cmd/lockd/
+	LOCKD_FORMING=${PROCESSES:-3} run_tests '^TestBootstrapWithProcesses$' ./cmd/lockd/internal/servecmd
 }
 
 suite_snapshot() { # send a 1 GiB snapshot to a new learner under load

@@ -2,11 +2,8 @@ package main
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,32 +12,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/urfave/cli/v2"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
-	"github.com/lockd/lockd/internal/test/docgen"
 )
-
-var rewrite = flag.Bool("rewrite", false, "update the golden files")
-
-// checkGolden compares got with a golden file in testdata.
-func checkGolden(t *testing.T, name, got string) {
-	t.Helper()
-	file := filepath.Join("testdata", name)
-	if *rewrite || docgen.Rewrite() {
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s differs (-want +got); run go test -run . -rewrite to update it:\n%s", file, diff)
-	}
-}
 
 // commandPaths returns the full path of every command and subcommand.
 func commandPaths(commands []*cli.Command, parents ...string) [][]string {
@@ -145,5 +119,15 @@ func TestNoArgumentsPrintsHelp(t *testing.T) {
 	if code != 0 || stderr != "" || stdout != want {
 		t.Errorf("got exit code %d, stderr %q; want 0 and the help text (-want +got):\n%s",
 			code, stderr, cmp.Diff(want, stdout))
+	}
+}
+
+func TestHelpOfLeaseCommand(t *testing.T) {
+	ref := client.LeaseRef{Name: "gpu 4", Token: 1}.String()
+	for _, args := range [][]string{{"-h"}, {"-h", "a.1.b"}, {"REFERENCE", "-h"}, {ref, "--help"}} {
+		stdout, _, code := runInProcess(t, append([]string{"-e", "127.0.0.2:1", "lease", "renew"}, args...)...)
+		if code != 0 || !strings.Contains(stdout, "Extend a lease") {
+			t.Errorf("%q: got exit code %d, stdout: %s", args, code, stdout)
+		}
 	}
 }

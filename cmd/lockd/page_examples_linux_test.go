@@ -48,12 +48,13 @@ type docCluster struct {
 func runScenario(t *testing.T, name string) *docCluster {
 	t.Helper()
 	c := &docCluster{
-		dir: filepath.Join(t.TempDir(), "an admin's files"), machinesDir: t.TempDir(), network: loopbackNet(t) + ".",
+		dir: filepath.Join(t.TempDir(), "an admin's files"), machinesDir: t.TempDir(),
+		network: clitest.LoopbackNet(t) + ".",
 	}
 	script := readText(t, "testdata/steps.sh") + readText(t, "testdata/machines.sh") +
 		c.expandSteps(t, readText(t, "testdata/pages/"+name+".sh"))
 	// The script gets a copy, because the test cache tracks only the files that this process reads.
-	unit := clitest.WriteFile(t, "lockd.service", readSystemdFile(t, "lockd.service"))
+	unit := clitest.WriteFile(t, "lockd.service", clitest.ReadSystemdFile(t, "lockd.service"))
 	keyboard, terminal := clitest.OpenPTY(t)
 	scratch := t.TempDir()
 	log, errLog := os.Create(filepath.Join(scratch, "log"))

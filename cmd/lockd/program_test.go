@@ -1,15 +1,21 @@
 package main
 
 import (
+	"bytes"
 	"io"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/buildinfo"
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
@@ -166,7 +172,8 @@ func TestUnrunnableCommand(t *testing.T) {
 // TestRepeatedFlags checks that the last value of a single-valued flag wins, so that the flags of a
 // wrapper script can be overridden. The serve command also prints a warning.
 func TestRepeatedFlags(t *testing.T) {
-	stdout, stderr, code := runCheckConfig(t, "--name", "a", "--log-level", "warn", "--name", "b", "--log-level=warn")
+	stdout, stderr, code := runInProcess(t, "serve", "--check-config",
+		"--name", "a", "--log-level", "warn", "--name", "b", "--log-level=warn")
 	if code != 0 || !strings.Contains(stdout, "\nname: b #") ||
 		stderr != "lockd: warning: --name was given more than once; using the last value\n" {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stderr, stdout)
@@ -183,5 +190,26 @@ func TestRepeatedFlags(t *testing.T) {
 	if diff := cmp.Diff("lockd --endpoints=n1 --endpoints=n2 lock --ttl=5s --ttl=6s -- a",
 		strings.Join(line.Normalize(), " ")); diff != "" {
 		t.Errorf("mismatch (-want +got):\n%s", diff)
+	}
+}
+
+func TestVersionText(t *testing.T) {
+	want := regexp.MustCompile(`^lockd v` + regexp.QuoteMeta(buildinfo.Number) +
+		`(\+\S+)? \(.+\) commit \w+, formats 1\S*/1-\d+/1\S*\n$`)
+	if stdout, stderr, _ := runInProcess(t, "--version"); !want.MatchString(stdout) {
+		t.Errorf("got %q, want a match for %s; stderr: %s", stdout, want, stderr)
+	}
+}
+
+// TestColors checks that colors are used only on a terminal, and never if NO_COLOR is set.
+func TestColors(t *testing.T) {
+	var b bytes.Buffer
+	p := newProgram(nil, nil, &b)
+	if p.ReportError(client.ErrForbidden); strings.Contains(b.String(), "\x1b") {
+		t.Errorf("got escape sequences in non-terminal output: %q", b.String())
+	}
+	t.Setenv("NO_COLOR", "1")
+	if output.UseColor(os.Stderr) {
+		t.Error("UseColor() = true with NO_COLOR set")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
 )
@@ -73,6 +74,16 @@ func WaitFor(t *testing.T, description string, cond func() bool) {
 		case <-time.After(pause):
 		case <-timeout:
 			t.Fatalf("timed out waiting for %s after %v", description, Timeout)
+		}
+	}
+}
+
+// CheckWidth reports an error for each line that is wider than 80 columns.
+func CheckWidth(t *testing.T, text string) {
+	t.Helper()
+	for line := range strings.Lines(text) {
+		if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > 80 {
+			t.Errorf("line has %d columns, want at most 80: %s", n, line)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"archive/tar"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -8,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/json"
 	"encoding/pem"
+	"io"
 	"io/fs"
 	"math/big"
 	"net"
@@ -111,4 +113,35 @@ func SelfSignedCert(t *testing.T) (cert, key string) {
 		}
 	}
 	return cert, key
+}
+
+// ReadSystemdFile returns the content of a file in packaging/systemd.
+func ReadSystemdFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(DocPath(t, "../packaging/systemd/"+name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// ExtractSetup runs "lockd setup" and extracts the archive of n1 into a temporary directory. The
+// paths in the extracted files refer to that directory.
+func ExtractSetup(t *testing.T, commands command.Commands) string {
+	t.Helper()
+	dir := t.TempDir()
+	GenerateFiles(t, commands, dir, "setup n1=127.0.0.1 n2=127.0.0.2 n3=127.0.0.3")
+	paths := strings.NewReplacer("/etc/lockd", dir, "/var/lib/lockd", filepath.Join(dir, "data"))
+	archive := tar.NewReader(strings.NewReader(DirContents(t, dir)["n1.tar"]))
+	for header, err := archive.Next(); err == nil; header, err = archive.Next() {
+		data, err := io.ReadAll(archive)
+		if err == nil {
+			file := filepath.Join(dir, filepath.Base(header.Name))
+			err = os.WriteFile(file, []byte(paths.Replace(string(data))), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
 }

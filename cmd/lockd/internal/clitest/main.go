@@ -35,12 +35,17 @@ func NewProgram(commands command.Commands, stdin *os.File, stdout, stderr io.Wri
 	return p
 }
 
-// Main implements TestMain for a package whose tests start a lockd with the given commands.
-func Main(m *testing.M, commands command.Commands) {
+// RunCommands is like RunAsProgram, for a lockd with the given commands.
+func RunCommands(commands command.Commands) {
 	RunAsProgram(func() {
 		p := NewProgram(commands, os.Stdin, os.Stdout, os.Stderr)
 		os.Exit(p.Run(context.Background(), os.Args[1:]))
 	})
+}
+
+// Main implements TestMain for a package whose tests start a lockd with the given commands.
+func Main(m *testing.M, commands command.Commands) {
+	RunCommands(commands)
 	Isolate()
 	os.Exit(m.Run())
 }

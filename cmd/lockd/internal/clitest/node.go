@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"net"
 	"strings"
 	"testing"
 
@@ -94,4 +96,58 @@ func BreakHolder(t *testing.T, c *client.Client, name string, o client.BreakOpti
 func IdentityYAML(name, grants string) string {
 	return fmt.Sprintf("  '%s': { credentials: ['%v'], may: { %s } }\n",
 		strings.ReplaceAll(name, " ", "_"), access.HashOf([]byte(name)), grants)
+}
+
+// LoopbackNet reserves a /24 network in 127.0.0.0/8 and returns its first three octets. The
+// reservation is a listener on a fixed port. It excludes other callers of this function, but not
+// unrelated programs.
+func LoopbackNet(t *testing.T) string {
+	t.Helper()
+	const maxAttempts = 100
+	var err error
+	for range maxAttempts {
+		prefix := fmt.Sprintf("127.%d.%d", 1+rand.IntN(254), rand.IntN(256))
+		var l net.Listener
+		if l, err = new(net.ListenConfig).Listen(t.Context(), "tcp", prefix+".1:7398"); err == nil {
+			t.Cleanup(func() { _ = l.Close() })
+			return prefix
+		}
+	}
+	t.Fatal(err)
+	return ""
+}
+
+// StartWaitingNode starts a node that waits forever for the other members of its initial cluster.
+func StartWaitingNode(t *testing.T) lockd.Addresses {
+	t.Helper()
+	server, err := lockd.New(lockd.Config{
+		Name:         "n1",
+		Memory:       true,
+		ListenClient: "127.0.0.1:0",
+		ListenRaft:   "127.0.0.1:0",
+		ListenHTTP:   "127.0.0.1:0",
+		ListenGossip: lockd.Off,
+		InitialCluster: []lockd.Member{
+			{Name: "n1", Raft: "127.0.0.1:1"},
+			{Name: "n2", Raft: "127.0.0.1:2"},
+			{Name: "n3", Raft: "127.0.0.1:3"},
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	runErr := make(chan error)
+	go func() { runErr <- server.Run(ctx) }()
+	t.Cleanup(func() {
+		stop()
+		if err := <-runErr; err != nil {
+			t.Error(err)
+		}
+	})
+	WaitFor(t, "the node to wait for its peers", func() bool {
+		s, err := server.Status(ctx)
+		return err == nil && s.Waits != "" // Waits describes what the node is waiting for
+	})
+	return server.Addresses()
 }

@@ -44,10 +44,13 @@ func NewProgram(commands Commands, stdin *os.File, stdout, stderr io.Writer) *Pr
 	}
 }
 
-// Help categories that contain the commands of several packages.
+// Command categories in the help.
 const (
-	GroupLock    = "Lock commands"
-	GroupCluster = "Cluster administration"
+	GroupLock      = "Lock commands"
+	GroupInspect   = "Inspection commands"
+	GroupLockAdmin = "Lock administration"
+	GroupCluster   = "Cluster administration"
+	GroupOther     = "Other commands"
 )
 
 // Run executes the command line and returns the exit code.

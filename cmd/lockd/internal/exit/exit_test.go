@@ -39,3 +39,21 @@ func TestJoinRemovesDuplicates(t *testing.T) {
 		t.Errorf("got code %d and hint %q, want %d and %q", code, hint, Denied, down.Hint)
 	}
 }
+
+// TestExitCodesAreStable checks the exit codes that scripts depend on.
+func TestExitCodesAreStable(t *testing.T) {
+	codes := [...]int{
+		Failure,
+		Usage,
+		Unavailable,
+		NotAcquired,
+		LockLost,
+		Denied,
+		NotExecutable,
+		NotFound,
+		SignalBase,
+	}
+	if codes != [...]int{1, 2, 69, 75, 76, 77, 126, 127, 128} {
+		t.Errorf("exit codes have changed: %v", codes)
+	}
+}

@@ -60,7 +60,8 @@ func (h Host) Find(ctx context.Context, c *command.Context) (command.LocalNode, 
 	return local, local.findLocalNode(ctx)
 }
 
-// From returns the result of Find for a running command. It panics if the program does not use Find.
+// From returns the result of Find for a running command. It panics if the program does not use
+// Find.
 func From(c *command.Context) *Context {
 	local, ok := c.LocalNode().(*Context)
 	if !ok {

@@ -61,8 +61,8 @@ func (c *Context) describe(settings *config.Config) *command.NodeSettings {
 // serveWarnings returns the warnings of "lockd serve" about its settings.
 func (c *Context) serveWarnings(settings *config.Config) []string {
 	warnings := slices.Clone(settings.Warnings())
-	// This is not an error, because a node may share its variables with the clients on its host, and
-	// because "require" is also the mode that --check-config prints as the default.
+	// This is not an error, because a node may share its variables with the clients on its host,
+	// and because "require" is also the mode that --check-config prints as the default.
 	requiresTLS := settings.IsSet("tls-mode") && settings.TLSMode == lockd.TLSRequire
 	if settings.TLSCert == "" && (requiresTLS || c.IsEnabled("tls") || c.IsEnabled("cert")) {
 		warnings = append(warnings, "this node does not use TLS, because tls_cert is not set")

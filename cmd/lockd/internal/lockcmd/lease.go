@@ -2,7 +2,6 @@ package lockcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,156 +9,198 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
-	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-// LeaseAcquire returns the command "lockd lease acquire".
-func LeaseAcquire(p *command.Program) *cli.Command {
-	return &cli.Command{
-		Name:      "acquire",
-		Usage:     "Acquire a lease and print its reference",
-		UsageText: "lockd lease acquire NAME [flags]\nlockd lease acquire --all NAME... [flags]",
-		Flags: slices.Concat([]cli.Flag{
-			LeaseTTLFlag(),
-			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
-			&cli.IntFlag{
-				Name:  "slots",
-				Usage: "Acquire one of `N` semaphore slots",
-			},
-			allFlag(),
-			expectEveryFlag(),
-			&cli.DurationFlag{
-				Name:  "lock-delay",
-				Usage: "Keep the lock unavailable for `DURATION` if the lease expires",
-			},
-			&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
-		}, scheduleFlags(), waitFlags()),
-		Description: `With --every, the lease is a run of a job, as described in "lockd help lock".
-Only "lockd lease release" with --exit-code 0 or --outcome succeeded completes
-the period. After any other release or an expiry, the job can run again.
+const leaseHelp = `A lease holds a lock for a fixed time and needs no running process. Acquiring a
+lease prints a reference, which is a string that identifies the lease. Any
+client with the reference can renew the lease, set its value, release it or take
+it over.
 
-The exit code 0 always means that the lease was acquired. If the period has
-already succeeded, lockd prints no reference and exits with 79, so that a script
-cannot repeat the work by mistake.
+acquire, renew and take print the time until which the lease is guaranteed. It
+counts from the request, and allows about 1% of --ttl for clock drift.
 
-` + limitHelp + `
+If one of these commands is so slow that this time has already passed, it exits
+with 76, because the lease may have expired. Retry with a longer --ttl. A --ttl
+below 1s can be shorter than a normal request, so it causes only a warning.
+
+If a release or take fails without a response, its request may still reach the
+cluster later and end the lease. Stop working under that reference, even if a
+renewal succeeds in the meantime.
 
 Examples:
-ref=$(lockd lease acquire backups/db --ttl 2h --try) || exit
-ref=$(lockd lease acquire jobs/etl --every '@daily UTC') || exit  # 79 if done
-lockd lease acquire gpu --slots 4 -o json
-lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
-		Action: action(p, runLeaseAcquire),
+ref=$(lockd lease acquire backups/db --ttl 2h) || exit
+./dump && lockd lease renew "$ref" --ttl 2h && ./upload
+lockd lease release "$ref" --exit-code $?    # an EXIT trap could run mid-step`
+
+const leaseReleaseHelp = `The reference becomes invalid immediately. With --after, the command does not
+wait for the lock to become available.
+
+--outcome, --exit-code and --message record how the work ended, for the next
+holder and for "lockd history". Without --outcome, the exit code 0 means
+"succeeded" and any other code "failed".
+
+If the lease was acquired with --every, only --exit-code 0 or --outcome
+succeeded completes the job's period. Without an outcome, the run counts as
+interrupted. Repeating a release exits with 1, and keeps the recorded outcome.
+
+Examples:
+lockd lease release "$ref"
+lockd lease release "$ref" --outcome failed --message 'disk full'
+lockd lease release "$ref" --after 30s`
+
+// Lease returns the command "lockd lease".
+func Lease(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "lease", Category: command.GroupLock, Usage: "Hold a lock for a fixed time, without a running process",
+		UsageText: "lockd lease COMMAND", Description: leaseHelp,
+		Subcommands: []*cli.Command{
+			leaseAcquireCommand(p),
+			{
+				Name: "renew", Usage: "Extend a lease", UsageText: "lockd lease renew REFERENCE [--ttl DURATION]",
+				Flags:       []cli.Flag{leaseTTLFlag()},
+				Description: "Examples:\nlockd lease renew \"$ref\" --ttl 2h || exit",
+				Action:      p.Action(runLeaseRenew),
+				ArgsUsage:   cmdline.SplitArgument,
+			},
+			{
+				Name: "set-value", Usage: "Replace the value of a lease without renewing it",
+				UsageText: "lockd lease set-value REFERENCE --value TEXT", ArgsUsage: cmdline.SplitArgument,
+				Flags:       []cli.Flag{&cli.StringFlag{Name: "value", Usage: "New `TEXT`, visible to other clients"}},
+				Description: "Examples:\nlockd lease set-value \"$ref\" --value 'step 2 of 5'",
+				Action:      p.Action(runLeaseSetValue),
+			},
+			{
+				Name: "release", Usage: "Release a lease",
+				UsageText: "lockd lease release REFERENCE [flags]",
+				Flags: []cli.Flag{
+					&cli.DurationFlag{
+						Name:  "after",
+						Usage: "Keep the lock unavailable for `DURATION`, at most until the lease would expire",
+					},
+					&cli.StringFlag{Name: "outcome", Usage: "Record the `OUTCOME`: succeeded, failed or interrupted"},
+					&cli.IntFlag{Name: "exit-code", Usage: "Record the exit `CODE` of the work", DefaultText: "none"},
+					&cli.StringFlag{Name: "message", Usage: "Record up to 256 bytes of `TEXT` with the outcome"},
+				},
+				Description: leaseReleaseHelp, Action: p.Action(runLeaseRelease), ArgsUsage: cmdline.SplitArgument,
+			},
+			{
+				Name:      "take",
+				Usage:     "Take over a lease with a new token and reference",
+				UsageText: "lockd lease take REFERENCE [--ttl DURATION]",
+				Flags:     []cli.Flag{leaseTTLFlag(), command.IdentityFlag()},
+				Action:    p.Action(runLeaseTake),
+				ArgsUsage: cmdline.SplitArgument,
+				Description: `Invalidates the old reference and fencing token. Use it to move a job to another
+host and fence off any process left on the old one.
+
+Examples:
+new=$(lockd lease take "$ref" --ttl 2h) || exit`,
+			},
+			{
+				Name: "show", Usage: "Show the lock that a lease holds", UsageText: "lockd lease show REFERENCE",
+				Description: "Examples:\nlockd lease show \"$ref\"", Action: p.Action(runLeaseShow),
+				ArgsUsage: cmdline.SplitArgument,
+			},
+		},
 	}
 }
 
-// LeaseTTLFlag returns the --ttl flag of the commands that acquire or extend a lease.
-func LeaseTTLFlag() cli.Flag {
-	return &cli.DurationFlag{
-		Name:  "ttl",
-		Value: time.Hour,
-		Usage: "`DURATION` from now until the lease expires, 1ms to 720h",
-	}
-}
-
-// leaseView is the JSON output of the lease commands.
-type leaseView struct {
-	Reference         string `json:"reference"`
-	Name              string `json:"name"`
-	Lease             string `json:"lease"`
-	Token             uint64 `json:"token"`
-	TTL               int64  `json:"ttl_ms"`
-	ValidUntil        string `json:"valid_until"`
-	PreviousEndReason string `json:"previous,omitempty"`
-	apitypes.PreviousResult
-	Names []string `json:"names,omitempty"` // set only if several locks were acquired
-}
-
-// PrintLease prints the reference to standard output and the details to standard error.
-func PrintLease(c *command.Context, l *client.Lease, ttl time.Duration) error {
-	ref, previousEndReason := l.Ref(), ""
-	if p := l.Previous(); p.How != client.EndUnknown {
-		previousEndReason = p.How.String()
-	}
-	var names []string
-	if len(l.Names()) > 1 {
-		names = l.Names()
-	}
-	if c.JSON {
-		return c.PrintJSON(leaseView{
-			ref.String(),
-			ref.Name,
-			ref.ID.String(),
-			ref.Token,
-			apitypes.Milliseconds(ttl),
-			apitypes.FormatTime(l.ValidUntil()),
-			previousEndReason,
-			apitypes.NewPreviousResult(l.PreviousResult()),
-			names,
-		})
-	}
-	c.Infof("leased %s until %s, token %d%s", apitypes.QuoteList(l.Names()),
-		l.ValidUntil().Format(time.DateTime), ref.Token, previousHoldWarning(l))
-	_, err := fmt.Fprintln(c.Stdout, ref)
-	return err
-}
-
-// CheckLeaseValidity returns an error if a lease's validity deadline has passed. Call it last,
-// because a script relies on the lease only once lockd has exited.
-func CheckLeaseValidity(c *command.Context, validUntil time.Time, ttl time.Duration) error {
-	if time.Now().Before(validUntil) {
-		return nil
-	}
-	message := fmt.Sprintf("the lease may have expired already, because the command took too long for --ttl %v", ttl)
-	if ttl < time.Second { // such a lease can be shorter than a normal round trip
-		c.Infof("warning: %s", message)
-		return nil
-	}
-	return &exit.Error{Code: exit.LockLost, LockLost: true, Err: errors.New(message), Hint: "retry with a longer --ttl"}
-}
-
-func runLeaseAcquire(ctx context.Context, c *runner) error {
-	req, err := c.parseLeaseRequest()
-	if err != nil {
-		return err
-	}
+// extendLease calls extend with the lease in the REFERENCE argument and --ttl, and prints the lease
+// that it returns.
+func extendLease(
+	ctx context.Context,
+	c *command.Context,
+	extend func(context.Context, *client.Lease, time.Duration) (*client.Lease, error),
+) error {
 	ttl := c.Flags.Duration("ttl")
 	var validUntil time.Time
-	err = c.withSession(ctx, req,
-		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
-			acquire := cl.AcquireLeaseAll
-			if req.wait.tryOnly {
-				acquire = cl.TryLeaseAll
-			}
-			var l *client.Lease
-			err := c.acquire(ctx, req, cl, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
-				l, err = acquire(ctx, req.names, ttl, options...)
-				return err
-			})
-			if l == nil {
-				return err
-			}
-			validUntil = l.ValidUntil()
-			// Print the lease even if a signal has arrived, because it cannot be released without
-			// its reference.
-			return PrintLease(c.Context, l, ttl)
-		})
+	err := withLease(ctx, c, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
+		l, err := extend(ctx, cl.Lease(ref), ttl)
+		if err != nil {
+			return err
+		}
+		validUntil = l.ValidUntil()
+		return printLease(c, l, ttl)
+	})
 	if err != nil {
 		return err
 	}
-	return CheckLeaseValidity(c.Context, validUntil, ttl)
+	return checkLeaseValidity(c, validUntil, ttl)
 }
 
-// parseLeaseRequest parses the command line of "lockd lease acquire".
-func (c *runner) parseLeaseRequest() (*lockRequest, error) {
-	names := c.PositionalArgs()
-	if len(names) == 0 {
-		return nil, c.UsageErrorf("missing NAME")
+func runLeaseRenew(ctx context.Context, c *command.Context) error {
+	return extendLease(ctx, c, func(ctx context.Context, l *client.Lease, ttl time.Duration) (*client.Lease, error) {
+		if err := l.Renew(ctx, ttl); err != nil {
+			return nil, err
+		}
+		if b := l.Broken(); b != nil {
+			c.Warn(fmt.Sprintf("the lease on %q is being broken %s; release it within %s",
+				l.Ref().Name, lockview.DescribeBreak(b), textvalue.ApproxDuration(max(time.Until(b.Until), 0))))
+		}
+		return l, nil
+	})
+}
+
+func runLeaseSetValue(ctx context.Context, c *command.Context) error {
+	if !c.Flags.IsSet("value") {
+		return c.UsageErrorf("missing --value")
 	}
-	f := c.Flags
-	req := &lockRequest{names: names, multiLock: f.Bool("all"), wait: parseWaitPolicy(f), ttl: client.DefaultTTL}
-	return req, c.completeRequest(req)
+	return withLease(ctx, c, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
+		return cl.Lease(ref).SetValue(ctx, []byte(c.Flags.String("value")))
+	})
+}
+
+func runLeaseRelease(ctx context.Context, c *command.Context) error {
+	after := c.Flags.Duration("after")
+	var exitCode *int64
+	if c.Flags.IsSet("exit-code") {
+		exitCode = new(int64(c.Flags.Int("exit-code")))
+	}
+	result, err := apitypes.ParseResult(c.Flags.String("outcome"), exitCode, c.Flags.String("message"))
+	if err != nil {
+		return c.UsageErrorf("%v", err)
+	}
+	return withLease(ctx, c, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
+		l := cl.Lease(ref)
+		if result != (client.Result{}) {
+			_ = l.SetResult(result) // ParseResult has checked the outcome
+		}
+		if err := l.ReleaseAfter(ctx, after); err != nil {
+			return err
+		}
+		delay := ""
+		if after > 0 {
+			delay = fmt.Sprintf("; the lock stays unavailable for up to %s", textvalue.FormatDuration(after))
+		}
+		c.Infof("released the lease on %q%s", ref.Name, delay)
+		return nil
+	})
+}
+
+func runLeaseTake(ctx context.Context, c *command.Context) error {
+	return extendLease(ctx, c, func(ctx context.Context, l *client.Lease, ttl time.Duration) (*client.Lease, error) {
+		return l.TakeOver(ctx, ttl)
+	})
+}
+
+func runLeaseShow(ctx context.Context, c *command.Context) error {
+	return withLease(ctx, c, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
+		info, err := cl.Get(ctx, ref.Name, client.Limit(lockview.MaxListed), client.WithLiveness())
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(info.Holders, func(h client.Holder) bool {
+			return h.Token == ref.Token && h.Lease != client.LeaseID{} && !h.IsKey && h.Retained == client.EndUnknown
+		})
+		if i < 0 {
+			return fmt.Errorf("lease on %q: %w", ref.Name, client.ErrNotHeld)
+		}
+		info.Holders = info.Holders[i : i+1]
+		return lockview.PrintLock(&c.Printer, info)
+	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/inspectcmd"
 )
 
 func TestMain(m *testing.M) {
@@ -19,5 +20,11 @@ func TestMain(m *testing.M) {
 
 // commands returns the commands of the lockd that these tests run.
 func commands(p *command.Program) []*cli.Command {
-	return []*cli.Command{Lock(p), Elect(p), {Name: "lease", Subcommands: []*cli.Command{LeaseAcquire(p)}}}
+	return append(inspectcmd.Commands(p), Lock(p), Elect(p), Lease(p))
+}
+
+// runInProcess runs lockd in the test process.
+func runInProcess(t *testing.T, args ...string) (stdout, stderr string, code int) {
+	t.Helper()
+	return clitest.RunInProcess(t, commands, args...)
 }

@@ -145,7 +145,8 @@ func (c *runner) validateCommandFlags(req *lockRequest) error {
 	case len(req.argv) == 0 && slices.Contains(f.Args().Slice(), "--") && !c.IsOneOf("lease"):
 		return c.UsageErrorf("missing command after --")
 	case f.IsSet("at-least") && (req.minHold < time.Second || req.minHold > maxMinHold):
-		return c.UsageErrorf("invalid --at-least %s: must be between 1s and 720h", textvalue.FormatDuration(req.minHold))
+		return c.UsageErrorf("invalid --at-least %s: must be between 1s and 720h",
+			textvalue.FormatDuration(req.minHold))
 	case f.IsSet("at-least") && !hasCommand:
 		return c.UsageErrorf("--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire")
 	case f.IsSet("command") && strings.TrimSpace(f.String("command")) == "":

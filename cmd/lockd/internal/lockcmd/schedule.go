@@ -17,8 +17,9 @@ import (
 const (
 	// zoneVariable is the variable with which a crontab sets the time zone of its lines.
 	zoneVariable = "CRON_TZ"
-	// maxExitMargin limits the time before the end of a period at which the cluster ends a standby's
-	// wait. A scheduler may skip or delay the next start while this process is still running.
+	// maxExitMargin limits the time before the end of a period at which the cluster ends a
+	// standby's wait. A scheduler may skip or delay the next start while this process is still
+	// running.
 	maxExitMargin = 2 * time.Second
 )
 

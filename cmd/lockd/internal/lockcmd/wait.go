@@ -127,7 +127,8 @@ func (c *runner) reportWait(
 
 // explainTimeoutFlag prints a hint, at most once, if --timeout may have been meant as the limit of
 // the wait, as it is in flock(1). The flag also has a valid use here, so the hint only accompanies
-// the wait report and adds no output to a short wait. A candidate is meant to wait, and gets no hint.
+// the wait report and adds no output to a short wait. A candidate is meant to wait, and gets no
+// hint.
 func (c *runner) explainTimeoutFlag() {
 	shouldWait := c.Flags.IsSet("wait") || c.Flags.Command.Name == "elect"
 	if c.explainedTimeoutFlag || shouldWait || !c.IsOnCommandLine("timeout") {

@@ -1,0 +1,2 @@
+// Package snapshotcmd implements "lockd snapshot", which saves, inspects and restores backups.
+package snapshotcmd

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package main
-
-// setTimerSlack does nothing, because timer slack is specific to Linux.
-func setTimerSlack() error { return nil }
