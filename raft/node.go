@@ -363,7 +363,7 @@ func (h handler) Receive(ms []Message) {
 
 func (h handler) Hint(hint Hint) {
 	if hint.Refused { // nothing is listening on the peer's address
-		h.n.post(func(e *Engine, now time.Duration) { e.peerDown(now, hint.Peer) })
+		h.n.post(func(e *Engine, now time.Duration) { e.core.PeerDown(now, hint.Peer) })
 		return
 	}
 	h.n.suspect(hint.Peer, CauseConnectionLost)

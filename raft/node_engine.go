@@ -160,9 +160,6 @@ func (e *Engine) Suspect(now time.Duration, peer PeerID, cause Cause) {
 	e.core.Suspect(now, peer, cause)
 }
 
-// peerDown reports that the process of peer has exited; see Core.PeerDown.
-func (e *Engine) peerDown(now time.Duration, peer PeerID) { e.core.PeerDown(now, peer) }
-
 // Transfer starts a leadership transfer; see Core.Transfer.
 func (e *Engine) Transfer(now time.Duration, to PeerID) error { return e.core.Transfer(now, to) }
 

@@ -306,7 +306,6 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (*peerCon
 		_ = socket.Close()
 		return nil, Identity{}, err
 	}
-	t.stats.dialed.Add(1)
 	return pc, identity, nil
 }
 

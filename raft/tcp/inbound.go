@@ -95,7 +95,6 @@ func (t *Transport) serve(ctx context.Context, conn net.Conn) {
 	_ = pc.SetDeadline(time.Time{})
 	switch h.kind {
 	case connMessages:
-		t.stats.accepted.Add(1)
 		t.serveMessages(ctx, c)
 	case connSnapshot:
 		t.receiveSnapshot(ctx, pc, h)
@@ -120,7 +119,6 @@ func linger(pc *peerConn) {
 }
 
 func (t *Transport) logRejection(ctx context.Context, conn net.Conn, h hello, r *HandshakeError) {
-	t.stats.rejected.Add(1)
 	if suppressed, ok := t.rejectionLimiters.allow(r.Code, time.Now()); ok {
 		t.log.Log(ctx, r.Code.logLevel(), "rejected connection",
 			"address", t.addressOf(h.from), "peer", h.from.String(), "remote", conn.RemoteAddr().String(),
@@ -385,7 +383,6 @@ func (t *Transport) readLoop(c *inboundConn) error {
 			}
 		}
 		if len(batch) > 0 && (err != nil || len(batch) == maxReceiveBatch || !r.hasFrame()) {
-			t.stats.received.Add(uint64(len(batch)))
 			handler.Receive(batch)
 			batch = nil
 		}

@@ -133,14 +133,6 @@ type Identity struct {
 	Status  Status
 }
 
-// transportStats holds cumulative message and connection counts since New. Dropped messages were
-// never written to a socket.
-type transportStats struct {
-	Sent, Received             uint64
-	DroppedLog, DroppedUrgent  uint64
-	Dialed, Accepted, Refusals uint64 // Refusals counts rejected inbound connections
-}
-
 func (o *Options) init(ctx context.Context) error {
 	if o.Cluster == [16]byte{} {
 		return errors.New("raft/tcp: Options.Cluster is zero")

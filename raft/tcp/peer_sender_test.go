@@ -398,3 +398,10 @@ func TestQueue(t *testing.T) {
 		t.Errorf("got capacity %d for at most 100 messages, want at most 512", cap(q.items))
 	}
 }
+
+type transportStats struct{ DroppedLog, DroppedUrgent uint64 }
+
+// loadStats returns the current counter values.
+func (t *Transport) loadStats() transportStats {
+	return transportStats{DroppedLog: t.stats.droppedLog.Load(), DroppedUrgent: t.stats.droppedUrgent.Load()}
+}

@@ -59,8 +59,9 @@ type Transport struct {
 
 var _ raft.Transport = (*Transport)(nil)
 
+// counters holds the numbers of messages that were dropped without being written to a socket.
 type counters struct {
-	sent, received, droppedLog, droppedUrgent, dialed, accepted, rejected atomic.Uint64
+	droppedLog, droppedUrgent atomic.Uint64
 }
 
 const (
@@ -117,20 +118,6 @@ func (t *Transport) identity() Identity {
 	s := t.status
 	s.Empty = s.Empty && !t.hadPeers
 	return Identity{Cluster: t.opts.Cluster, ID: t.opts.Self, Boot: t.opts.Boot, Status: s}
-}
-
-// loadStats returns the current counter values.
-func (t *Transport) loadStats() transportStats {
-	c := &t.stats
-	return transportStats{
-		Sent:          c.sent.Load(),
-		Received:      c.received.Load(),
-		DroppedLog:    c.droppedLog.Load(),
-		DroppedUrgent: c.droppedUrgent.Load(),
-		Dialed:        c.dialed.Load(),
-		Accepted:      c.accepted.Load(),
-		Refusals:      c.rejected.Load(),
-	}
 }
 
 // Start implements raft.Transport.

@@ -97,7 +97,6 @@ func (w *connWriter) encode(limit int) (drained bool) {
 			w.sender.log.Error("dropped message that cannot be encoded", "error", err.Error())
 		}
 	}
-	w.sender.t.stats.sent.Add(uint64(len(w.batch)))
 	clear(w.batch)
 	return drained
 }
