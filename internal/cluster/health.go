@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -195,14 +196,22 @@ func (n *Node) isListed(h *nodetypes.ClusterHealth) bool {
 
 // logLeaderLoss runs until ctx is done. When two consecutive checks find the same reason why this
 // node has no leader, it logs that reason. It also logs a message when the node regains a leader.
+//
+// The checks are at fixed times, so a leader that lasts only briefly does not postpone them.
 func (n *Node) logLeaderLoss(ctx context.Context) {
 	const interval = 10 * time.Second
+	start := time.Now()
 	n.State.whenever(ctx, State.isLeaderless, func() {
 		var previousReason, loggedReason string
-		for next := time.Now().Add(interval); n.State.lasts(ctx, time.Until(next), State.isLeaderless); {
-			next = time.Now().Add(interval)
+		for sleep.For(ctx, interval-time.Since(start)%interval) {
 			if n.Removal() != nil {
 				continue // already logged
+			}
+			if s := n.State.Current(); s.HasLeader() {
+				if loggedReason != "" {
+					n.Logger.Info("this node has a leader again", slog.String("leader", n.Directory.Name(s.Leader)))
+				}
+				return
 			}
 			// NoLeaderError can take seconds, so the leader is checked again afterward.
 			reason := n.NoLeaderError(ctx).Error()
@@ -212,9 +221,6 @@ func (n *Node) logLeaderLoss(ctx context.Context) {
 				loggedReason = reason
 			}
 			previousReason = reason
-		}
-		if s := n.State.Current(); loggedReason != "" && s.HasLeader() {
-			n.Logger.Info("this node has a leader again", slog.String("leader", n.Directory.Name(s.Leader)))
 		}
 	})
 }

@@ -63,6 +63,7 @@ func (n *Node) watchRemoval(ctx context.Context, onChange func(removal error)) {
 			onChange(nil)
 			n.Logger.Info("this node is a member again and accepts clients")
 		}
+		// Continue only once the node has been without a leader for the whole delay.
 		for delay := removalCheckInterval; !n.State.lasts(ctx, delay, State.isLeaderless); delay = removalCheckDelay {
 			if ctx.Err() != nil || n.State.Wait(ctx, State.isLeaderless) != nil {
 				return
