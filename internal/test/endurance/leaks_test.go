@@ -271,7 +271,7 @@ var containerLimits = map[string]int{
 	"historystore.recorder.samples[]": 3 * 8192 * 20,
 
 	// A node keeps up to ten minutes of keepalive batches if the oldest batch gets no response.
-	"server.keepAliveBatcher.batchOrder": 3 * 4096,
+	"link.batchLog.order": 3 * 4096,
 
 	// The load leaves tombstones for five names. The list is compacted when it has more than 32
 	// gaps.
