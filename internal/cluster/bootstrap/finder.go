@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -79,10 +80,7 @@ func (f *Finder) recordCaller(from tcp.Caller) {
 	if _, ok := f.callers[from.Address]; ok || len(f.callers) < maxCallers {
 		f.callers[from.Address] = caller{from.Cluster, time.Now()}
 	}
-	select {
-	case f.called <- struct{}{}:
-	default: // a signal is already pending
-	}
+	sleep.Wake(f.called)
 }
 
 // HandleInvite handles [peers.Request.Invite] on a node that has no cluster. The next survey

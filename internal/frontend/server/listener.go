@@ -185,10 +185,7 @@ func (l *listener) serveConn(ctx context.Context, stream *conn.Stream) {
 
 func (l *listener) removeStream(stream *conn.Stream) {
 	l.admission.Remove(stream)
-	select {
-	case l.connClosed <- struct{}{}:
-	default: // a signal is already pending
-	}
+	sleep.Wake(l.connClosed)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.streams, stream)

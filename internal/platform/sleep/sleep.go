@@ -16,3 +16,12 @@ func For(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// Wake sends a signal on c, which must have capacity 1, unless one is already pending. It does not
+// block.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/platform/suspend"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/raft"
@@ -110,7 +111,7 @@ func (l *Leader) setRole(s raft.SoftState) (queuedProposals []*Proposal) {
 		l.uptimeOffset += l.uptimeLagLocked()
 		l.steppedTo = 0
 	}
-	signal(l.wake)
+	sleep.Wake(l.wake)
 	return queuedProposals
 }
 
@@ -128,7 +129,7 @@ func (l *Leader) Applied(a replica.Applied) {
 	}
 	l.core.Applied(l.now(), a)
 	if (!l.core.Serving() && a.Term == l.core.term) || l.core.NeedsIteration(a.Table) {
-		signal(l.wake)
+		sleep.Wake(l.wake)
 	}
 }
 
@@ -141,7 +142,7 @@ func (l *Leader) KeepAlive(keepAlives []session.KeepAlive) {
 		return
 	}
 	l.core.KeepAlive(l.now(), keepAlives)
-	signal(l.wakeSoon)
+	sleep.Wake(l.wakeSoon)
 }
 
 // Disconnected records that the connections of the given sessions to node have closed. Before it
@@ -154,7 +155,7 @@ func (l *Leader) Disconnected(node uint64, refs []session.Ref) {
 		return
 	}
 	l.core.Disconnected(l.now(), node, refs)
-	signal(l.wakeSoon)
+	sleep.Wake(l.wakeSoon)
 }
 
 // Clock returns the current cluster time. It returns false unless the node is the leader and is
@@ -162,11 +163,4 @@ func (l *Leader) Disconnected(node uint64, refs []session.Ref) {
 func (l *Leader) Clock() (clock time.Duration, ok bool) {
 	now, ok := l.Now()
 	return now.Clock, ok
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // a signal is already pending
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
 const (
@@ -37,7 +38,7 @@ func (l *Leader) Run(ctx context.Context) error {
 		if core := l.currentCore(); core != nil {
 			l.lead(ctx, core)
 			l.opts.Events.ended(core.term)
-			signal(l.wake) // another term may have started
+			sleep.Wake(l.wake) // another term may have started
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
@@ -60,7 +61,7 @@ func (l *Leader) Submit(p *Proposal) error {
 	case !core.Serving() || l.mustRaiseLocked(stamped):
 		l.queuedProposals = append(l.queuedProposals, p)
 		l.mu.Unlock()
-		signal(l.wakeSoon)
+		sleep.Wake(l.wakeSoon)
 		return nil
 	}
 	p.Stamped = stamped
@@ -245,7 +246,7 @@ func (l *leadership) endBroken(ctx context.Context, end *locktable.EndBroken) {
 	l.mu.Lock()
 	l.core.EndBrokenDone(l.now(), end.Token)
 	l.mu.Unlock()
-	signal(l.wakeSoon) // more holds may be due
+	sleep.Wake(l.wakeSoon) // more holds may be due
 	if err != nil && ctx.Err() == nil {
 		l.opts.Logger.Warn("failed to end a broken hold; will retry",
 			"lock", end.Name, "token", end.Token, "error", err)
@@ -260,7 +261,7 @@ func (l *leadership) tick(ctx context.Context) {
 	l.core.TickDone()
 	l.mu.Unlock()
 	if err == nil {
-		signal(l.wake)
+		sleep.Wake(l.wake)
 	}
 }
 
@@ -280,7 +281,7 @@ func (l *leadership) round(ctx context.Context, number uint64) {
 		l.opts.Events.round(time.Since(start), err)
 	}
 	if err == nil {
-		signal(l.wakeSoon)
+		sleep.Wake(l.wakeSoon)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -132,7 +133,7 @@ func (l *leadership) awaitStamp(ctx context.Context) (time.Duration, error) {
 		}
 		changed := l.tokens.changed
 		l.mu.Unlock()
-		signal(l.wakeSoon)
+		sleep.Wake(l.wakeSoon)
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -25,7 +26,7 @@ func (r *Replica) Apply(b raft.Batch) {
 		n, err := r.applyChunk(b.Entries[numApplied:min(numApplied+chunkSize, len(b.Entries))], outcomes[numApplied:])
 		if n > 0 {
 			r.waiters.advance(b.Entries[numApplied+n-1].Index())
-			signal(r.changed)
+			sleep.Wake(r.changed)
 		}
 		numApplied += n
 		if err != nil {

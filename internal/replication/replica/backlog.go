@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/raft"
 )
@@ -62,7 +63,7 @@ func (b *backlog) add(s changeSet) (full bool) {
 	defer b.mu.Unlock()
 	b.sets = append(b.sets, s)
 	b.bytes += s.bytes
-	signal(b.notEmpty)
+	sleep.Wake(b.notEmpty)
 	return b.full()
 }
 
@@ -120,7 +121,7 @@ func (b *backlog) drop() {
 	if len(b.sets) == 0 {
 		b.sets = nil
 	}
-	signal(b.notFull)
+	sleep.Wake(b.notFull)
 }
 
 // clear removes all sets.
@@ -128,7 +129,7 @@ func (b *backlog) clear() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.sets, b.bytes = nil, 0
-	signal(b.notFull)
+	sleep.Wake(b.notFull)
 }
 
 // close records that flushing has stopped, and unblocks wait.
@@ -136,7 +137,7 @@ func (b *backlog) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
-	signal(b.notFull)
+	sleep.Wake(b.notFull)
 }
 
 func (b *backlog) isClosed() bool {

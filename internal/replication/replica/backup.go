@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/raft"
 )
@@ -109,6 +110,6 @@ func (r *Replica) countLogBytes(bytes int) {
 	r.logBytes += int64(bytes)
 	if r.logBytes >= cmp.Or(r.opts.BackupBytes, soleVoterBackupBytes) {
 		r.logBytes = 0
-		signal(r.backupNow)
+		sleep.Wake(r.backupNow)
 	}
 }

@@ -311,10 +311,3 @@ func (r *Replica) fatalError() error {
 	defer r.mu.RUnlock()
 	return r.failure
 }
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // a signal is already pending
-	}
-}

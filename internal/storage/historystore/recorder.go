@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/session"
 )
 
@@ -101,16 +102,9 @@ func (r *recorder) skipTo(p Position, now int64) {
 	r.clock.observe(p, p.Clock, now, 0)
 	r.index = p.Index
 	r.skips++
-	r.signalMiss()
+	sleep.Wake(r.missed)
 	if !r.restoredFrom.IsZero() {
 		r.restoredLag, r.restoredFrom = r.restoredFrom.UnixNano()-int64(p.Clock), time.Time{}
-	}
-}
-
-func (r *recorder) signalMiss() {
-	select {
-	case r.missed <- struct{}{}:
-	default: // a signal is already pending
 	}
 }
 
@@ -251,7 +245,7 @@ func (r *recorder) add(p Position, e *locktable.Event) {
 	}
 	if !exact {
 		r.drop(p, t, &r.untimed)
-		r.signalMiss()
+		sleep.Wake(r.missed)
 		if t == busy && rec.Kind == Hold {
 			r.interruptUnlessReplayed(p, quiet)
 		}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -73,7 +74,7 @@ func (b *Budget) wait(s *Stream) {
 		}
 		available := b.available
 		b.mu.Unlock()
-		notify(b.exceeded)
+		sleep.Wake(b.exceeded)
 		select {
 		case <-available:
 		case <-s.done:
@@ -199,7 +200,7 @@ func (s *Stream) SetRetained(n int) {
 	}
 	s.account.budget.recordProgress(s)
 	if s.account.budget.used.Load() > s.account.budget.limit {
-		notify(s.account.budget.exceeded)
+		sleep.Wake(s.account.budget.exceeded)
 	}
 }
 

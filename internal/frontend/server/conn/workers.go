@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+
+	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
 const (
@@ -51,7 +53,7 @@ func (w *Workers) Submit(task Task) {
 		runDetached(task)
 		return
 	}
-	notify(w.wake)
+	sleep.Wake(w.wake)
 }
 
 // scheduleWrite queues a stream that has output. It does not block.
@@ -66,7 +68,7 @@ func (w *Workers) scheduleWrite(s *Stream) {
 		go s.flushFunc()
 		return
 	}
-	notify(w.wake)
+	sleep.Wake(w.wake)
 }
 
 // Run acts as one worker until ctx is done. Several goroutines may call it concurrently.
@@ -111,7 +113,7 @@ func (w *Workers) take(tasks []Task, streams []*Stream) ([]Task, []*Stream) {
 	streams = append(streams[:0], w.streams[:n]...)
 	w.streams = slices.Delete(w.streams, 0, n)
 	if len(w.tasks)+len(w.streams) > 0 && (len(tasks) == maxWorkSize || len(streams) == maxWorkSize) {
-		notify(w.wake)
+		sleep.Wake(w.wake)
 	}
 	return tasks, streams
 }
@@ -136,12 +138,4 @@ func (w *Workers) Stop() {
 // runDetached runs a task after the workers have stopped.
 func runDetached(task Task) {
 	task.Run(context.Background()) //nolint:forbidigo // the context of the workers has ended
-}
-
-// notify signals c, a channel with capacity 1, unless a signal is already pending.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

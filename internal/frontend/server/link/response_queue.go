@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/server/local"
 	"github.com/lockd/lockd/internal/frontend/server/subscription"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/raft"
 )
@@ -52,7 +53,7 @@ func (q *responseQueue) add(readyBatch responseBatch) {
 		q.delayedBatches = append(q.delayedBatches, readyBatch)
 	}
 	q.mu.Unlock()
-	signal(q.wake)
+	sleep.Wake(q.wake)
 }
 
 // run delivers delayed responses until ctx is done.

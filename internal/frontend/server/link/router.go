@@ -90,7 +90,7 @@ func (r *Router) SetLeader(leader raft.PeerID) {
 		r.leaderLink.cancelClose()
 	}
 	r.mu.Unlock()
-	signal(r.wake)
+	sleep.Wake(r.wake)
 }
 
 // Submit routes a command from a local client. It does not block.
@@ -130,7 +130,7 @@ func (r *Router) enqueue(cmd *command.Command) {
 	if stopped {
 		cmd.Finish(request.ShuttingDown())
 	}
-	signal(r.wake)
+	sleep.Wake(r.wake)
 }
 
 // isLeaderLocked reports whether this node is the leader.
@@ -219,7 +219,7 @@ func (r *Router) connectLocked(ctx context.Context, k *Batcher) {
 // maintainLink dials a node and serves the link, reconnecting for as long as the node is the
 // leader.
 func (r *Router) maintainLink(ctx context.Context, leader raft.PeerID, k *Batcher) {
-	defer signal(r.wake)
+	defer sleep.Wake(r.wake)
 	backoff, hasWarned := minBackoff, false
 	for r.shouldKeepLink(leader) && ctx.Err() == nil {
 		l, err := r.dialLink(ctx, leader)
@@ -267,7 +267,7 @@ func (r *Router) addLink(l *link) {
 	} else {
 		l.closeWhenIdle()
 	}
-	signal(r.wake)
+	sleep.Wake(r.wake)
 }
 
 func (r *Router) removeLink(l *link) {
@@ -319,12 +319,5 @@ func (r *Router) serveLink(l *link, k *Batcher) error {
 		case *wire.Goodbye:
 			return conn.NewCloseError(m.Code, m.Text)
 		}
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // a signal is already pending
 	}
 }

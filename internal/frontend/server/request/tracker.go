@@ -3,6 +3,8 @@ package request
 import (
 	"context"
 	"sync/atomic"
+
+	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
 // maxDirectRequests is the number of requests in flight up to which a node counts as lightly
@@ -41,7 +43,7 @@ func (t *Tracker) IsIdle() bool { return t.inFlight.Load() == 0 }
 func (t *Tracker) IsLightlyLoaded() bool { return t.inFlight.Load() <= maxDirectRequests }
 
 // NoteActivity records that the node has work, such as a request, a keepalive or a log entry.
-func (t *Tracker) NoteActivity() { signal(t.activity) }
+func (t *Tracker) NoteActivity() { sleep.Wake(t.activity) }
 
 // Activity returns a channel that has a value after NoteActivity. It supports one receiver.
 func (t *Tracker) Activity() <-chan struct{} { return t.activity }
@@ -68,13 +70,6 @@ func (t *Tracker) WaitUntil(ctx context.Context, done func() bool) error {
 // NotifyDrain makes WaitUntil check its condition again.
 func (t *Tracker) NotifyDrain() {
 	if t.draining.Load() {
-		signal(t.progress)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // a signal is already pending
+		sleep.Wake(t.progress)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -67,14 +68,14 @@ func (h *Hub) Added() <-chan struct{} { return h.added }
 func (h *Hub) Publish(index uint64, clock time.Duration, events []locktable.Event) {
 	h.log.append(index, clock, events)
 	if len(events) > 0 && h.count.Load() > 0 {
-		notify(h.published)
+		sleep.Wake(h.published)
 	}
 }
 
 // Reset discards all events after a snapshot at index has replaced the state. All watchers resync.
 func (h *Hub) Reset(index uint64) {
 	h.log.reset(index)
-	notify(h.published)
+	sleep.Wake(h.published)
 }
 
 // SkipTo records that the state already includes the entries up to index. If any of them were
@@ -131,8 +132,8 @@ func (h *Hub) register(w *Watcher) bool {
 	}
 	set[w] = struct{}{}
 	h.count.Add(1)
-	notify(h.added)
-	notify(h.published) // Run is not woken without watchers, so let it catch up
+	sleep.Wake(h.added)
+	sleep.Wake(h.published) // Run is not woken without watchers, so let it catch up
 	return true
 }
 
@@ -218,12 +219,4 @@ func (h *Hub) RequestProgress() {
 		}
 	}
 	h.notifyAllLocked(h.dispatchedSeq.Load())
-}
-
-// notify signals c, a channel with capacity 1, unless a signal is already pending.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
