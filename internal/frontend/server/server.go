@@ -35,13 +35,13 @@ type Server struct {
 
 	policy        *policy.Policy
 	subscriptions *subscription.Hub
+	watches       *watchService
 	router        *link.Router
 	keepAlives    *link.Batcher
 	commands      *command.Pipeline
 	peers         *link.Peers
 	history       *lockhistory.Service
 	reads         *reads.Service
-	watches       *watchService
 	disks         *diskMonitor
 	clients       *clientSet
 	listener      *listener
