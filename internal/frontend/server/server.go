@@ -173,11 +173,11 @@ func (s *Server) SnapshotInstalled() {
 				"node installed a snapshot and may have missed events of the session"))
 		}
 	})
-	s.replica.View(s.replica.NoteTable)
-	// State.AppliedIndex advances only after this method returns, so read the index from the lock
-	// table.
 	var index uint64
-	s.replica.View(func(t *locktable.Table) { index, _ = t.Index() })
+	s.replica.View(func(t *locktable.Table) {
+		s.replica.NoteTable(t)
+		index, _ = t.Index() // State.AppliedIndex advances only after this method returns
+	})
 	s.history.Reset()
 	s.subscriptions.Reset()
 	s.watches.hub.Reset(index)
