@@ -334,3 +334,28 @@ func TestReadFileServesOnlySegments(t *testing.T) {
 		}
 	})
 }
+
+// A node copies from the voters only after a signal, so a gap without one would remain.
+func TestSnapshotSignalsAMiss(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *node) {
+		hasSignal := func(s *historystore.Store) bool {
+			select {
+			case <-s.Missed():
+				return true
+			default:
+				return false
+			}
+		}
+		behind := n.join()
+		hasSignal(behind.store) // discards the signal of the start
+		behind.isOffline = true
+		n.hold("missed", time.Second, locktable.Released)
+		if hasSignal(behind.store) {
+			t.Error("got a signal before the snapshot, want none")
+		}
+		behind.installSnapshot()
+		if !hasSignal(behind.store) {
+			t.Error("got no signal after the snapshot, want one")
+		}
+	})
+}
