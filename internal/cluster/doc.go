@@ -12,5 +12,5 @@
 // Other nodes forward admin commands and health requests to the leader.
 //
 // A [Tracker] publishes the node's role, the members and the cluster version. The background tasks
-// in run.go wait on it, and use timers only for measurements and retries.
+// in run.go wait on it, and use timers for measurements, retries and the state of other nodes.
 package cluster
