@@ -363,7 +363,13 @@ func TestCloseWaitsForJob(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
 			defer cancel()
-			go func() { closed <- closeIt(ctx) }()
+			go func() {
+				err := closeIt(ctx)
+				if err == nil && !stopped.Load() {
+					t.Errorf("%s: Close returned while the job was running", test.name)
+				}
+				closed <- err
+			}()
 			_, err := b.client.Lock(t.Context(), test.lock, client.MaxWait(6*time.Second))
 			wantError(t, test.name+": next holder", err, nil)
 			if !stopped.Load() {
