@@ -170,7 +170,8 @@ func (r *runner) runTest(ctx context.Context, m mutant, overlay string) (outcome
 	args := []string{"test", "-count=1", "-failfast", "-vet=off", "-timeout=" + testTimeout.String()}
 	cmd := exec.CommandContext(ctx, "go", append(args, m.test[2:]...)...)
 	cmd.Dir = r.root
-	cmd.Env = os.Environ()
+	// Property tests would otherwise store each failure in the source tree, and replay it later.
+	cmd.Env = append(os.Environ(), "RAPID_NOFAILFILE=true")
 	if overlay != "" { // Unlike a flag, GOFLAGS also applies to the programs that the test builds.
 		cmd.Env = append(cmd.Env, "GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -overlay="+overlay))
 	}
