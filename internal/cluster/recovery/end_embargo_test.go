@@ -63,11 +63,11 @@ func awaitStatus(t *testing.T, server *lockd.Server, ok func(lockd.NodeStatus) b
 	}
 }
 
-// waitLog is a log writer that forwards lines that mention end-wait to the channel.
+// waitLog is a log writer that forwards lines that mention end-wait or no-wait to the channel.
 type waitLog chan string
 
 func (l waitLog) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "end-wait") {
+	if strings.Contains(string(line), "end-wait") || strings.Contains(string(line), "no-wait") {
 		select {
 		case l <- string(line):
 		default:
