@@ -113,10 +113,13 @@ func (t *Table) acquire(a *Acquire) Reply {
 	}
 	c, reply, isNew := t.startRequest(&a.Request, t.requestFingerprint(kindAcquire, uint64(a.Mode), a.Names...))
 	if !isNew {
-		return t.withSlot(reply, a.Names[0])
+		return t.withItem(t.withSlot(reply, a.Names[0]))
 	}
 	if !t.assignAccount(c, a.For) {
 		return t.saveReply(c, a.Seq, Reply{Code: HoldQuota})
+	}
+	if a.options().IsForPool() {
+		return t.withItem(t.saveReply(c, a.Seq, t.acquireFromPool(c, a)))
 	}
 	o, claim := a.options(), t.claimOf(a)
 	if a.Options != nil {
@@ -237,13 +240,19 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 			return Reply{Code: TooManyRecords}, true
 		}
 	}
-	if c.Held.holds+c.Held.waiters+c.Held.leases >= MaxSessionHolds {
-		return Reply{Code: TooManyHolds}, true
+	code := c.Held.checkHoldLimits(a.For)
+	return Reply{Code: code}, code != 0
+}
+
+// checkHoldLimits returns the rejection of one more hold or waiter of the session, or 0.
+func (h *holdings) checkHoldLimits(quotas *Account) Code {
+	if h.holds+h.waiters+h.leases >= MaxSessionHolds {
+		return TooManyHolds
 	}
-	if c.Held.account.atHoldQuota(a.For) {
-		return Reply{Code: HoldQuota}, true
+	if h.account.atHoldQuota(quotas) {
+		return HoldQuota
 	}
-	return Reply{}, false
+	return 0
 }
 
 // reenter adds a level to a hold, and extends its minimum hold time and lock-delay.
@@ -261,10 +270,10 @@ func (t *Table) reenter(h *hold, c *clientSession, a *Acquire) {
 	t.touch(h)
 }
 
-// inUse reports whether the lock has a fixed number of slots, a blocking hold or an active waiter.
-// Otherwise it contains only obsolete records and is treated as nonexistent.
+// inUse reports whether the lock is a pool, or has a fixed number of slots, a blocking hold or an
+// active waiter. Otherwise it contains only obsolete records and is treated as nonexistent.
 func (t *Table) inUse(l *lock) bool {
-	if l.fixed {
+	if l.fixed || l.asPool() != nil {
 		return true
 	}
 	if l.expanded == nil {

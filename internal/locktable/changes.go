@@ -38,7 +38,7 @@ type Changes struct {
 }
 
 // row is the in-memory form of a record. It is a *holdings, *hold, *waiter, *expandedState,
-// *tombstone, *revocation, *run or *ledger.
+// *tombstone, *revocation, *run, *ledger, *pool or *poolDefinition.
 type row interface {
 	state() *rowState
 	exists() bool
@@ -219,6 +219,9 @@ const (
 	keyRevocation byte = 'r' // index of the entry that ended the hold
 	keyRun        byte = 'o' // lock name
 	keyLedger     byte = 'p' // lock name
+
+	keyPool           byte = 'q' // pool name
+	keyPoolDefinition byte = 'd' // pool name
 )
 
 func appendKey64(b []byte, kind byte, v uint64) []byte {
@@ -272,6 +275,10 @@ func (t *Table) All() Changes {
 	}
 	for _, g := range t.ledgers.sorted() {
 		add(g)
+	}
+	for _, p := range t.pools.sorted() {
+		add(p)
+		add(&p.def)
 	}
 	slices.SortFunc(all.Records, func(a, b Record) int { return bytes.Compare(a.Key, b.Key) })
 	return all

@@ -47,6 +47,7 @@ var commandTypes = [...]commandType{
 	kindRaiseTokens:    {VersionKeyGuard, newCommand[RaiseTokens]},
 	kindWithOptions:    {}, // a prefix, not a command
 	kindForgetJob:      {VersionJobs, newCommand[ForgetJob]},
+	kindSetPool:        {VersionPools, newCommand[SetPool]},
 }
 
 // newCommand allocates a command of type T.

@@ -71,6 +71,12 @@
 // Slots are numbered from 1 in [Reply.Slot] and in the stored records, where 0 means no slot. Only
 // [Holder.Slots] numbers them from 0.
 //
+// # Pools
+//
+// A pool grants any free one of its items, or distributes them among its members; see [SetPool].
+// Every node derives the same assignment while it applies entries, so no plan is logged. The rules
+// are at the top of pool_balance.go.
+//
 // # Cluster versions
 //
 // The state includes a cluster version, which selects the rules by which all nodes apply entries.
@@ -80,10 +86,10 @@
 //
 // # Records
 //
-// The state is a set of records: sessions, holds, waiters, revocations, tombstones, runs, ledgers
-// and the expanded state of locks. [Table.Cut] returns the encoded records that changed since the
-// last Cut, and a [Loader] builds a Table from records. [Table.Hash] sums the hashes of all records,
-// the clock and the counters. All nodes have the same hash at the same log index.
+// The state is a set of records: sessions, holds, waiters, revocations, tombstones, runs, ledgers,
+// pools and the expanded state of locks. [Table.Cut] returns the encoded records that changed since
+// the last Cut, and a [Loader] builds a Table from records. [Table.Hash] sums the hashes of all
+// records, the clock and the counters. All nodes have the same hash at the same log index.
 //
 // # Concurrency
 //

@@ -19,7 +19,8 @@ const (
 	// WaitStarted reports that a request was queued.
 	WaitStarted EventKind = 3
 	// WaitFailed reports that a request left the queue without a grant. Event.Code is TimedOut,
-	// Cancelled, Skipped, AlreadyHeld or SessionUnknown.
+	// Cancelled, Skipped, AlreadyHeld, NoPool or SessionUnknown. A request that leaves the queue of a
+	// pool because it gets an item has this event too, with the code Granted.
 	WaitFailed EventKind = 4
 	// ValueSet reports that the holder replaced the value of its hold.
 	ValueSet EventKind = 5
@@ -55,6 +56,9 @@ type Event struct {
 	WorkEnd  *WorkEnd   // details of the end, for HoldEnded; nil if there are none
 }
 
+// IsFailedWait reports whether the event is that of a request that got no grant.
+func (e *Event) IsFailedWait() bool { return e.Kind == WaitFailed && e.Code != Granted }
+
 // emitHoldEvent emits an event for each lock of a hold.
 func (o *entryOutput) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time.Duration, workEnd *WorkEnd) {
 	x := h.extras()
@@ -88,6 +92,9 @@ func (o *entryOutput) emitSlotsEvent(l *lock, at time.Duration) {
 
 // emitWaitEvent emits an event for each lock of a waiter.
 func (o *entryOutput) emitWaitEvent(kind EventKind, w *waiter, code Code, at time.Duration) {
+	if w.extras().member != 0 {
+		return
+	}
 	e := Event{
 		Kind:     kind,
 		At:       at,

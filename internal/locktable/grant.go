@@ -237,6 +237,9 @@ func (t *Table) removeIfEmpty(locks ...*lock) {
 // requests behind it.
 func (t *Table) grantWaiters(l *lock, startPos position) {
 	s := l.expanded
+	if s.pool != nil {
+		return // see servePools
+	}
 	if s.skipBefore != 0 && !t.removeSkipped(s) {
 		t.deferGrants(l, startPos)
 		return
@@ -294,6 +297,7 @@ func (t *Table) clearDeferred(l *lock) {
 // preserves the end reason for the next holder.
 func (t *Table) removeLock(l *lock, last lastEnd) {
 	t.locks.remove(l)
+	t.markItemFree(l.name)
 	if l.expanded != nil {
 		t.clearDeferred(l)
 		t.touch(l.expanded)

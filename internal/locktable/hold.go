@@ -15,6 +15,7 @@ func (t *Table) getOrCreateLock(name string, limit uint32) *lock {
 	}
 	l = &lock{name: name, limit: limit}
 	t.locks.add(l)
+	t.markItemUsed(name)
 	if last := t.takeTombstone(name); last.How != NotEnded {
 		t.ensureExpanded(l).lastEnd = last
 	}
@@ -221,6 +222,12 @@ func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workE
 	inLockDelay := x.endReason != NotEnded
 	delayEnd, needsDelay := addSaturating(endTime, x.delay), x.delay > 0 && isAbnormal(reason)
 	reason = h.finalReason(reason)
+	isShard := h.isShard()
+	if isShard && !inLockDelay {
+		if restartAt := t.endShard(h, end.How == Released, workEnd); restartAt != 0 {
+			delayEnd, needsDelay = restartAt, true
+		}
+	}
 	if !inLockDelay {
 		t.out.emitHoldEvent(HoldEnded, h, reason, endTime, workEnd)
 	}
@@ -235,6 +242,9 @@ func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workE
 	if !inLockDelay {
 		t.out.recordHoldTime(h, endTime, reason)
 		t.notifyChanged(h)
+	}
+	if isShard && h.removed {
+		t.retryElsewhere(h)
 	}
 }
 
@@ -281,6 +291,7 @@ func (t *Table) unindexLease(h *hold) {
 func (t *Table) removeHold(h *hold, end HoldEnd) {
 	if h.extra != nil {
 		t.unindexLease(h)
+		t.unindexPoolHold(h)
 		t.holds.clearHolderState(h)
 	}
 	h.removed = true

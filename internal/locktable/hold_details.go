@@ -31,6 +31,9 @@ type holdDetails struct {
 	workEnd *WorkEnd
 	// claim is set until the work of a run has ended.
 	claim *claim
+
+	member *member    // nil unless the hold is a membership of a pool
+	item   *itemGrant // nil unless a pool has granted the hold
 }
 
 var emptyHoldDetails holdDetails

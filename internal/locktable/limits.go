@@ -46,6 +46,8 @@ const (
 	MaxSessionWaits = 100_000
 	// MaxWaiters is the maximum number of waiters for one lock.
 	MaxWaiters = 200_000
+	// MaxMemberRequests is the maximum number of queued requests of one member of a pool.
+	MaxMemberRequests = 32
 	// MaxRecordsPerName is the maximum number of holds and waiters of one session on one lock,
 	// below cluster version 9.
 	MaxRecordsPerName = 64

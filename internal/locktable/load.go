@@ -25,6 +25,7 @@ type Loader struct {
 	waiters []loadedWaiter
 
 	revocations []*revocation
+	pools       map[string]*pool
 }
 
 // loadedHold is a decoded hold whose session and lock names have not been resolved yet.
@@ -49,7 +50,7 @@ func NewLoader(index, term uint64, meta []byte) (*Loader, error) {
 	}
 	t.now = t.clock
 	t.sessions.LoadEndAll(t.issuer.incarnationEnd)
-	return &Loader{table: t}, nil
+	return &Loader{table: t, pools: make(map[string]*pool)}, nil
 }
 
 // Incarnation returns the incarnation ID of the cluster that wrote the checkpoint. The ID is part
@@ -98,7 +99,7 @@ func (l *Loader) read(r Record) (row, error) {
 	case keySession:
 		return l.readSession(key, r.Value)
 	case keyHold:
-		return l.readAnyHold(key, c)
+		return l.readPoolHold(key, c)
 	case keyWait:
 		return l.readWaiter(key, c)
 	case keyLock:
@@ -109,6 +110,10 @@ func (l *Loader) read(r Record) (row, error) {
 		return l.readRun(string(key), c)
 	case keyLedger:
 		return l.readLedger(string(key), c)
+	case keyPool:
+		return l.readPool(string(key), c)
+	case keyPoolDefinition:
+		return l.readPoolDefinition(string(key), c)
 	case keyTombstone:
 		return l.readTombstone(string(key), c)
 	}
@@ -351,7 +356,12 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 	if err := parseKey(key, &loaded.sessionIndex, &w.seq); err != nil {
 		return nil, err
 	}
-	x := waiterExtra{claim: readClaim(&c, waiterWithClaim)}
+	var x waiterExtra
+	if rest := c; rest.Byte() == waiterWithMember {
+		x.member = rest.Uint64()
+		c = rest
+	}
+	x.claim = readClaim(&c, waiterWithClaim)
 	if x.claim != nil {
 		x.recheckAt = c.Duration()
 	}
@@ -468,6 +478,9 @@ func (l *Loader) Done(hash session.Hash, count int) (*Table, error) {
 	if got, n := t.Hash(); got != hash || n != count {
 		return nil, fmt.Errorf("%w: got hash %s with %d records, expected %s with %d", ErrCorrupt, got, n, hash, count)
 	}
+	if err := l.attachPools(); err != nil {
+		return nil, err
+	}
 	slices.SortFunc(l.holds, func(a, b loadedHold) int { return cmp.Compare(a.token, b.token) })
 	for _, h := range l.holds {
 		if err := l.attachHold(h); err != nil {
@@ -529,7 +542,7 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 	t.holds.leaseIDs.add(h, 1)
 	t.changes.updateMemory(h)
 	t.holds.count++
-	return nil
+	return t.attachPoolHold(h)
 }
 
 func (l *Loader) attachWaiter(loaded loadedWaiter) error {
@@ -547,6 +560,9 @@ func (l *Loader) attachWaiter(loaded loadedWaiter) error {
 		k := l.table.locks.byName[name]
 		if k == nil || k.expanded == nil {
 			return errNoLock
+		}
+		if token := w.extras().member; token != 0 && (k.asPool() == nil || k.asPool().member(token) == nil) {
+			return errNoPool
 		}
 		w.locks = append(w.locks, k)
 	}
@@ -579,6 +595,9 @@ func (l *Loader) finish() error {
 			return fmt.Errorf("%w: lock %q has no holders or waiters", ErrCorrupt, s.lock.name)
 		}
 		t.scans.deferred.push(s.deferredKey, s)
+	}
+	for _, p := range t.pools.sorted() {
+		t.indexPool(p, itemLocks(p.lock.name, &p.def.PoolConfig))
 	}
 	t.runs.buildOrder()
 	sortedTombstones := make([]*tombstone, 0, len(t.tombstones.byName))

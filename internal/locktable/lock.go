@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -8,7 +9,7 @@ import (
 )
 
 // lock is the state of one lock name. It exists while it has a holder, a waiter, a lock-delay or a
-// fixed number of slots.
+// fixed number of slots, or is a pool.
 //
 // Nearly all locks have one exclusive holder and no waiters. Such a lock needs only this struct,
 // because the rest of its state can be derived from its hold. Any other lock gets an expandedState
@@ -39,6 +40,7 @@ type expandedState struct {
 	queue   queue
 	owners  *ownerIndex // nil until the lock has ownerIndexThreshold holders and waiters
 	slots   *slotSet    // nil unless a slot has been granted
+	pool    *pool       // nil unless the lock is a pool
 
 	// floor is the result of lock.floor. Before the first grant, it is the value that the token
 	// counter had when the lock was created.
@@ -173,6 +175,9 @@ type waiterExtra struct {
 	parent  uint64        // see Acquire.Parent
 	minHold time.Duration // see Acquire.MinHold
 	limit   uint32        // own limit; 0 if the waiter has the limit of its locks
+	// member is Options.Member. The request of a member is not in the queue of its pool, and has no
+	// events or timings, because it waits by design.
+	member uint64
 
 	retryFailed bool // see standby.go
 
@@ -232,6 +237,11 @@ func (l *lock) remove(h *hold) {
 }
 
 func (s *expandedState) enqueue(w *waiter) {
+	if token := w.extras().member; token != 0 {
+		m := s.pool.member(token)
+		m.requests = append(m.requests, w)
+		return
+	}
 	s.queue.push(w)
 	if w.extras().retryFailed {
 		lazy(&s.standbys).push(w.index(), w)
@@ -241,6 +251,11 @@ func (s *expandedState) enqueue(w *waiter) {
 }
 
 func (s *expandedState) dequeue(w *waiter) {
+	if token := w.extras().member; token != 0 {
+		m := s.pool.member(token)
+		m.requests = slices.DeleteFunc(m.requests, func(other *waiter) bool { return other == w })
+		return
+	}
 	s.queue.remove(w)
 	if w.extras().retryFailed {
 		s.removeStandby(w)
@@ -283,8 +298,8 @@ func (l *lock) firstHolder() *hold {
 	return l.soleHold
 }
 
-// isEmpty reports whether the lock has no holds, no waiters and no fixed limit.
+// isEmpty reports whether the lock has no holds, no waiters and no fixed limit, and is not a pool.
 func (l *lock) isEmpty() bool {
-	return l.soleHold == nil && !l.fixed &&
+	return l.soleHold == nil && !l.fixed && l.asPool() == nil &&
 		(l.expanded == nil || (l.expanded.holders.len() == 0 && l.expanded.queue.len() == 0))
 }

@@ -39,8 +39,12 @@ type Lease struct {
 }
 
 // LeasesByID returns the valid leases on a lock with this ID, oldest first. Unlike [Table.Lock],
-// it examines every holder. Leases granted before cluster version 5 can share an ID.
+// it examines every holder. Leases granted before cluster version 5 can share an ID. For a pool, it
+// returns the lease on an item that the pool has granted.
 func (t *Table) LeasesByID(name string, id session.ID) []Lease {
+	if h := t.poolLease(name, id); h != nil {
+		name = h.lock.name
+	}
 	l := t.locks.byName[name]
 	if l == nil || id == (session.ID{}) {
 		return nil

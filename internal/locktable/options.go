@@ -79,7 +79,9 @@ func validateOptions(cmd Command) error {
 	if o.Result.Outcome == locktypes.NoOutcome && o.Result != (Result{}) {
 		return errors.New("options: an exit code or a message requires an outcome")
 	}
-	if a, ok := cmd.(*Acquire); ok {
+	if a, ok := cmd.(*Acquire); ok && o.IsForPool() {
+		return a.validatePoolOptions()
+	} else if ok {
 		return a.validateJobOptions()
 	}
 	return nil
@@ -110,6 +112,9 @@ func (c *Acquire) validateJobOptions() error {
 // optionsVersion returns the cluster version that the options of cmd require.
 func optionsVersion(cmd Command) uint64 {
 	o := cmd.header().Options
+	if o.IsForPool() {
+		return VersionPools
+	}
 	if o.StartedAt != 0 || o.Every != "" || o.Attempts != 0 || o.Completed != 0 || o.Period != (Period{}) {
 		return VersionPeriods
 	}
@@ -133,7 +138,7 @@ func appliesTo(tag locktypes.OptionTag, cmd Command) bool {
 	case *Acquire:
 		isResult := tag <= locktypes.TagMessage
 		isPeriod := tag == locktypes.TagPeriodStart || tag == locktypes.TagPeriodEnd
-		return marksJob || isPeriod || tag.IsForJobs() || (isResult && c.Options.NotStarted)
+		return marksJob || isPeriod || tag.IsForJobs() || tag.IsForPools() || (isResult && c.Options.NotStarted)
 	case *UpdateKeys:
 		return marksJob
 	case *Release:

@@ -71,6 +71,13 @@ const holdWithLimit = 11
 // record of one of the other versions.
 const holdWithClaim = 12
 
+// These versions of a hold record consist of a member or an itemGrant, followed by a complete record
+// of one of the other versions.
+const (
+	holdAsMember = 13
+	holdAsItem   = 14
+)
+
 func (h *hold) appendValue(b []byte) []byte {
 	x := h.extras()
 	version := byte(recordVersion)
@@ -90,6 +97,7 @@ func (h *hold) appendValue(b []byte) []byte {
 	if s.breakMark != nil && s.breakMark.Account != "" {
 		version = holdWithOperator
 	}
+	b = s.appendPoolDetails(b)
 	if s.claim != nil {
 		b = s.claim.appendTo(append(b, holdWithClaim))
 	}
@@ -204,6 +212,10 @@ const waiterWithLimit = 5
 // the next recheck, followed by a complete record of one of the other versions.
 const waiterWithClaim = 6
 
+// waiterWithMember is the version of the record of a member's queued request. It consists of the
+// token of the membership, followed by a complete record of one of the other versions.
+const waiterWithMember = 7
+
 // hasOptions reports whether the record of the waiter needs the fields of waiterWithOptions.
 func (w *waiter) hasOptions() bool {
 	return w.outcome.Code == 0 &&
@@ -212,6 +224,9 @@ func (w *waiter) hasOptions() bool {
 
 func (w *waiter) appendValue(b []byte) []byte {
 	x, hasOptions := w.extras(), w.hasOptions()
+	if x.member != 0 && w.outcome.Code == 0 {
+		b = binary.AppendUvarint(append(b, waiterWithMember), x.member)
+	}
 	if x.claim != nil && w.outcome.Code == 0 {
 		b = session.AppendDuration(x.claim.appendTo(append(b, waiterWithClaim)), x.recheckAt)
 	}

@@ -90,14 +90,15 @@ func (t *Table) cancel(cmd *Cancel) Reply {
 		}
 	}
 	granted := reply.Code == Reentered || reply.Code == Granted
-	if granted && t.cancelChecksName() && t.nameMismatch(c, cmd.Name, reply.Token) {
+	name := t.pools.resolve(cmd.Name, reply.Token)
+	if granted && t.cancelChecksName() && t.nameMismatch(c, name, reply.Token) {
 		return t.saveReply(c, cmd.Seq, Reply{Code: Invalid})
 	}
 	if reply.Code == Reentered {
 		reply = t.undoReentry(c, cmd, reply.Token)
 	}
 	if reply.Code == Granted {
-		t.undoGrant(c, cmd.Name, reply.Token)
+		t.undoGrant(c, name, reply.Token)
 	}
 	return t.saveReply(c, cmd.Seq, reply)
 }
@@ -293,6 +294,7 @@ func (t *Table) detachLease(h *hold) {
 	t.out.emitHoldEvent(HoldEnded, h, HandedOver, t.clock, nil) // before unindexLease clears the account
 	t.recordRun(h, HandedOver, t.clock, nil)
 	t.unindexLease(h)
+	t.unindexPoolHold(h)
 	t.out.notifyRevoked(h, HandedOver)
 	t.out.recordHoldTime(h, t.clock, HandedOver)
 	h.removed = true

@@ -90,6 +90,13 @@ const (
 	ClockAhead Code = 32
 	// JobTableFull means that the job of a run would exceed [locktypes.MaxJobs].
 	JobTableFull Code = 33
+	// NoPool means that the pool does not exist, or has been deleted.
+	NoPool Code = 34
+	// Move is the outcome of a member's request. The member must stop the work under the shard with
+	// the reply's token, and then release it.
+	Move Code = 35
+	// PoolFull means that the pool has [locktypes.MaxPoolMembers] members.
+	PoolFull Code = 36
 )
 
 // EndReason is the reason that a hold or session ended.
@@ -142,6 +149,11 @@ type Reply struct {
 	// PreviousResult is the result of the work under the previous hold, without its message. For
 	// several names it has the most severe outcome. It is zero below cluster version 7.
 	PreviousResult Result
+	// Item is the item that a pool has granted, without the name of the pool. It is empty in the reply
+	// to a retry if the hold has ended.
+	Item string
+	// PoolCount is the value of PoolConfig.Count under which Item was granted.
+	PoolCount uint32
 }
 
 // EffectKind identifies the type of an [Effect].

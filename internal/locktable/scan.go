@@ -49,6 +49,9 @@ func (s ScannedLock) Name() string { return s.lock.name }
 // Limit returns the same number of slots as [View.Limit].
 func (s ScannedLock) Limit() uint32 { return s.lock.lowestLimit(s.lock.limits()) }
 
+// IsPool reports whether the lock is a pool.
+func (s ScannedLock) IsPool() bool { return s.lock.asPool() != nil }
+
 // Counts returns the numbers of holds, including those in their lock-delay, and of waiters.
 func (s ScannedLock) Counts() (held, waiting int) {
 	return s.table.countHolders(s.lock), s.table.queueLen(s.lock)

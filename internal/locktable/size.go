@@ -92,6 +92,11 @@ func (h *hold) size() (encoded, memory int) {
 			memory += childMemory
 		}
 	}
+	if s := h.details(); s.item != nil {
+		encoded, memory = encoded+maxPoolDetailsSize, memory+holdDetailsMemory+itemGrantMemory
+	} else if s.member != nil {
+		encoded, memory = encoded+maxPoolDetailsSize, memory+holdDetailsMemory+memberMemory
+	}
 	if h.removed {
 		return encoded, 0
 	}
@@ -115,6 +120,9 @@ func (w *waiter) size() (encoded, memory int) {
 	}
 	if w.outcome.Code == 0 && w.extras().limit != 0 {
 		encoded += 4
+	}
+	if w.outcome.Code == 0 && w.extras().member != 0 {
+		encoded += 11
 	}
 	if w.outcome.Code == 0 && w.extras().claim != nil {
 		encoded, memory = encoded+maxClaimSize+10, memory+maxClaimSize

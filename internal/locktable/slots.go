@@ -168,6 +168,8 @@ func (h *hold) slotsOf(l *lock) []uint32 {
 // matchesKind reports whether the mode and the slots of a request are compatible with the lock.
 func (t *Table) matchesKind(l *lock, a *Acquire) bool {
 	switch {
+	case l.asPool() != nil:
+		return false
 	case l.limit == 0 || a.Limit == 0:
 		return l.limit == a.Limit
 	case l.isOverridden():

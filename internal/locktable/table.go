@@ -23,6 +23,7 @@ type Table struct {
 	tombstones tombstones
 	runs       runs
 	ledgers    ledgers
+	pools      poolIndex
 	accounts   map[string]*account
 
 	// The following fields are valid only while an entry is being applied.
@@ -50,6 +51,7 @@ func NewTable() *Table {
 		tombstones: tombstones{byName: make(map[string]*tombstone)},
 		runs:       runs{byName: make(map[string]*run)},
 		ledgers:    ledgers{byName: make(map[string]*ledger)},
+		pools:      newPoolIndex(),
 	}
 	t.decoder.reader.intern = t.locks.intern
 	return t
@@ -94,6 +96,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	t.pruneRevocations()
 	t.pruneRuns()
 	reply := t.execute(cmd)
+	t.servePools()
 	if reply.Index == 0 {
 		reply.Index = index
 	}
@@ -167,7 +170,11 @@ func (t *Table) Work() session.Work {
 	// Left means that work is due now. Pending means that a deadline is scheduled at Next.
 	// A deadline at Forever never fires, so it needs no ticks.
 	w := session.Work{Clock: t.clock, Left: t.sessions.OldestEnded() != nil}
-	if first := t.deadlines.first(); first != nil && first.at != Forever {
+	first := t.deadlines.first()
+	if timer := t.pools.timers.first(); timer != nil && !t.inEmbargo() && (first == nil || timer.at < first.at) {
+		first = timer
+	}
+	if first != nil && first.at != Forever {
 		w.Pending, w.Next = true, first.at
 		w.Left = w.Left || first.at <= t.clock
 	}

@@ -49,6 +49,8 @@ const (
 	// VersionPeriods adds the options StartedAt, Every, Attempts and Completed, stores the periods of
 	// jobs, and raises the limit on jobs. Other work under a job's lock is no longer a run.
 	VersionPeriods = 9
+	// VersionPools adds SetPool, and the options Any, Join and Member.
+	VersionPools = 9
 	// MinVersion is the oldest cluster version at which a node serves clients. The rules of the
 	// versions before it remain so that stored logs replay with their original results.
 	MinVersion = 8

@@ -64,6 +64,10 @@ type Holder struct {
 	IsKey bool
 	// Restored reports whether the hold is a key from before a restore, which cannot be renewed.
 	Restored bool
+	// Shards is the number of shards that a member of a pool keeps, without those that are moving.
+	Shards int
+	// PoolCount is Reply.PoolCount if a pool has granted the hold.
+	PoolCount uint32
 }
 
 // Waiter is a read-only view of a queued request.
@@ -104,6 +108,8 @@ type View struct {
 	Last    HoldEnd  // how the previous hold ended; see VersionPinnedFailure
 	// LastResult is the result of the work under that hold, without its message.
 	LastResult Result
+	// Pool is zero unless the lock is a pool, whose holders are its members.
+	Pool PoolStatus
 }
 
 // Index returns the index and the term of the last applied entry.
@@ -249,6 +255,7 @@ func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 		Floor: l.floor(),
 		Held:  t.countHolders(l),
 		Queue: t.queueLen(l),
+		Pool:  t.poolStatus(l.asPool()),
 	}
 	if l.expanded == nil {
 		v.Newest = l.soleHold.token
@@ -297,6 +304,12 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		Account:  h.accountName(),
 		IsKey:    x.isKey,
 		Restored: x.isKey && t.issuer.isRestored(h),
+	}
+	if m := h.details().member; m != nil {
+		v.Shards = m.kept.len()
+	}
+	if g := h.details().item; g != nil {
+		v.PoolCount = g.count
 	}
 	if x.ttl == Forever {
 		v.Until, v.TTL = 0, 0
@@ -399,7 +412,7 @@ func (t *Table) Wait(ref session.Ref, seq uint64) (r Reply, ok bool) {
 	case w == nil:
 		return Reply{}, false
 	case w.outcome.Code != 0:
-		return w.outcome, true
+		return t.withItem(w.outcome), true
 	}
 	return t.withEmbargoEnd(Reply{Code: Queued, Index: w.index(), Ahead: t.waitersAhead(w)}), true
 }

@@ -18,7 +18,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*loc
 		extra: newWaiterExtra(waiterExtra{
 			leaseID: a.LeaseID, ttl: paddedTTL(a.LeaseTTL), parent: a.Parent, minHold: a.MinHold,
 			limit: t.ownLimit(a), retryFailed: a.options().RetryFailed && !claim.hasPeriod(),
-			claim: claim, recheckAt: t.firstRecheck(locks[0], claim),
+			claim: claim, recheckAt: t.firstRecheck(locks[0], claim), member: a.options().Member,
 		}),
 	}
 	if a.MinHold > 0 {
@@ -101,8 +101,11 @@ func (t *Table) removeFromQueues(w *waiter) {
 // acknowledges it in Request.Seen.
 func (t *Table) finishWaiter(w *waiter, r Reply) {
 	t.out.addEffect(Effect{Kind: WaitEnded, Session: w.session.Ref(), Seq: w.seq, Reply: r})
-	t.out.recordWaitTime(w.locks[0].name, t.now-w.since, r.Code)
+	if w.extras().member == 0 {
+		t.out.recordWaitTime(w.locks[0].name, t.now-w.since, r.Code)
+	}
 	r.Behind, r.Slot = 0, 0 // These fields are not stored.
+	r.Item, r.PoolCount = "", 0
 	w.outcome = r
 	w.locks = nil
 	w.value = nil

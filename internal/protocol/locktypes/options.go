@@ -28,10 +28,17 @@ const (
 	TagEvery       OptionTag = 11
 	TagAttempts    OptionTag = 12
 	TagCompleted   OptionTag = 13
+
+	TagAny    OptionTag = 14
+	TagJoin   OptionTag = 15
+	TagMember OptionTag = 16
 )
 
 // IsForJobs reports whether t is one of the options that a client may add to an Acquire for a job.
 func (t OptionTag) IsForJobs() bool { return TagRetryFailed <= t && t <= TagCompleted }
+
+// IsForPools reports whether t is one of the options that direct an Acquire to a pool.
+func (t OptionTag) IsForPools() bool { return TagAny <= t && t <= TagMember }
 
 // Tags that only nodes add to a command.
 const (
@@ -88,6 +95,14 @@ type Options struct {
 	// the success of that run, instead of holding the lock.
 	Completed uint64
 
+	// Any makes an Acquire request any free item of the pool that it names.
+	Any bool
+	// Join makes a shared Acquire request a membership of the pool that it names.
+	Join bool
+	// Member is the token of a membership. It makes an Acquire wait for that member's next shard or
+	// move.
+	Member uint64
+
 	// Jobs has bit i set if the lock with index i in an Acquire or UpdateKeys has a job prefix.
 	Jobs uint64
 	// UnixMilli is the wall-clock time at which a node received a release or a request for a job.
@@ -97,6 +112,9 @@ type Options struct {
 	// Period is the period of the schedule Every that StartedAt selects.
 	Period Period
 }
+
+// IsForPool reports whether the options direct an Acquire to a pool.
+func (o *Options) IsForPool() bool { return o.Any || o.Join || o.Member != 0 }
 
 // ErrUnknownOption is wrapped by the error of [Options.Set] for an unknown tag.
 var ErrUnknownOption = errors.New("unknown option")
@@ -111,7 +129,7 @@ func (o *Options) All(yield func(Option) bool) {
 	}
 	emit := func(tag OptionTag, number uint64, data []byte) bool {
 		isSet := number != 0 || len(data) > 0 || (tag == TagExitCode && o.Result.HasExitCode)
-		isDroppable := !tag.IsForJobs() || tag == TagStartedAt
+		isDroppable := (!tag.IsForJobs() && !tag.IsForPools()) || tag == TagStartedAt
 		return !isSet || yield(Option{Tag: tag, Number: number, Data: data, Droppable: isDroppable})
 	}
 	_ = emit(TagOutcome, uint64(o.Result.Outcome), nil) &&
@@ -127,6 +145,9 @@ func (o *Options) All(yield func(Option) bool) {
 		emit(TagEvery, 0, []byte(o.Every)) &&
 		emit(TagAttempts, uint64(o.Attempts), nil) &&
 		emit(TagCompleted, o.Completed, nil) &&
+		emit(TagAny, flag(o.Any), nil) &&
+		emit(TagJoin, flag(o.Join), nil) &&
+		emit(TagMember, o.Member, nil) &&
 		emit(TagJobs, o.Jobs, nil) &&
 		emit(TagTime, o.UnixMilli, nil) &&
 		emit(TagLiveness, 0, o.Liveness) &&
@@ -189,6 +210,12 @@ func (o *Options) Set(option Option) error {
 		o.Attempts = uint32(number)
 	case TagCompleted:
 		o.Completed = number
+	case TagAny:
+		o.Any = number != 0
+	case TagJoin:
+		o.Join = number != 0
+	case TagMember:
+		o.Member = number
 	case TagPeriodStart:
 		o.Period.Start = number
 	case TagPeriodEnd:

@@ -43,6 +43,10 @@ const (
 	PeriodOver    Code = 31 // the period has ended without a success, or the host's clock is behind
 	ClockAhead    Code = 32 // the period has not begun on the node's clock
 	JobTableFull  Code = 33 // the job table has no room for another job
+
+	NoPool   Code = 34 // the pool does not exist, or has been deleted
+	Move     Code = 35 // the member must stop the work under the shard with this token, and release it
+	PoolFull Code = 36 // the pool has the maximum number of members
 )
 
 // Failure codes. The comments are copied into the protocol specification.
@@ -110,6 +114,9 @@ var codes = map[Code]struct {
 	PeriodOver:     {"period over", Final},
 	ClockAhead:     {"clock ahead", Final},
 	JobTableFull:   {"job table full", Final},
+	NoPool:         {"no pool", Final},
+	Move:           {"move", Final},
+	PoolFull:       {"pool full", Final},
 
 	Malformed:       {"malformed", Final},
 	Unsupported:     {"unsupported", Final},

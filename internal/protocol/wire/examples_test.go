@@ -145,6 +145,9 @@ func examples() []wire.Message {
 		&wire.ReadKey{ID: 18, Name: "jobs/nightly", Earlier: []wire.KeyVersion{{Name: "jobs/daily"}}},
 		&wire.ListJobs{ID: 19, Prefix: "jobs/"},
 		&wire.ForgetJob{ID: 20, Name: "jobs/nightly"},
+		&wire.SetPool{ID: 21, Name: "accounts", Config: locktypes.PoolConfig{Items: []string{"a", "b"}}},
+		&wire.GetPool{ID: 22, Name: "accounts"},
+		&wire.ListPools{ID: 23},
 
 		&wire.WaitOver{Session: ref, Seq: 1, Index: 1311, Clock: clock, Outcome: granted},
 		&wire.Revoked{
@@ -272,6 +275,10 @@ func examples() []wire.Message {
 			Name: "jobs/nightly", Status: locktypes.JobRunning, Interval: 24 * time.Hour, Due: 1_800_093_600_000,
 			Running: wire.JobRun{Token: token, Duration: time.Minute},
 		}}},
+		&wire.PoolReply{ID: 22, Pool: examplePool, Items: []wire.PoolItem{
+			{Name: "a", State: locktypes.ItemHeld, Token: token}, {Name: "b", State: locktypes.ItemFree},
+		}},
+		&wire.PoolsReply{ID: 23, Pools: []locktypes.PoolStatus{examplePool}},
 		&wire.TopReply{ID: 14, Index: 1314, Window: 5 * time.Minute, Locks: []wire.Contention{
 			{
 				Name:        "jobs/nightly",
@@ -297,3 +304,5 @@ func filledID(b byte) (id wire.ID) {
 	}
 	return id
 }
+
+var examplePool = locktypes.PoolStatus{Name: "accounts", Size: 2, Settle: 10 * time.Second, Free: 1}

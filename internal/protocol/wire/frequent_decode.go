@@ -203,6 +203,8 @@ func readOutcome(a arrayReader) (o Outcome) {
 		o.BlockedBy[i] = Blocker{Token: blocker.uint(), Trace: blocker.bytes(), Blocked: blocker.duration()}
 		blocker.skipRest()
 	}
+	o.Item = a.string()
+	o.PoolCount = uint32(a.uint())
 	a.skipRest()
 	return o
 }

@@ -164,7 +164,7 @@ func appendOptions(b []byte, options []Option) []byte {
 }
 
 func appendOutcome(b []byte, o *Outcome) []byte {
-	b = appendStruct(b, 12)
+	b = appendStruct(b, 14)
 	b = appendUint(b, uint64(o.Code))
 	b = appendUint(b, o.Token)
 	b = appendUint(b, o.Floor)
@@ -200,5 +200,6 @@ func appendOutcome(b []byte, o *Outcome) []byte {
 		b = appendBytes(b, blocker.Trace)
 		b = appendDuration(b, blocker.Blocked)
 	}
-	return b
+	b = appendString(b, o.Item)
+	return appendUint(b, uint64(o.PoolCount))
 }

@@ -68,6 +68,8 @@ type Summary struct {
 	// Retained is the end reason of that hold if it remains only for its minimum hold time, or 0.
 	Retained locktypes.EndReason  `optional:"true"`
 	Result   locktypes.WorkResult `optional:"true"` // the holder's report, if the hold is retained
+
+	IsPool bool `optional:"true"` // true if the lock is a pool, whose holders are its members
 }
 
 // ListReply is the response to List.

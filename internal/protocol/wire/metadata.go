@@ -19,7 +19,8 @@ type Metadata struct {
 
 	// Program is the name of the client's program, without its directory or arguments.
 	Program string `wire:"256" optional:"true"`
-	// Candidate is true for a request that campaigns in an election. Its wait is not contention.
+	// Candidate is true for a request that campaigns in an election, or is that of a pool's member.
+	// Its wait is not contention.
 	Candidate bool `optional:"true"`
 	// Finished is true for a lease that only keeps the lock of finished work unavailable, so that
 	// its expiry is not an interruption. It occurs in stored records; clients use min_hold instead.

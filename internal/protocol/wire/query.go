@@ -153,6 +153,10 @@ type Holder struct {
 	// Worked is the time from the grant until the hold was retained, or 0 if it is not retained or
 	// that time is unknown.
 	Worked time.Duration `optional:"true"`
+	// Shards is the number of shards that a member of a pool keeps, without those that are moving.
+	Shards uint32 `optional:"true"`
+	// PoolCount is the count of the pool that has granted the hold, as in its outcome.
+	PoolCount uint32 `optional:"true"`
 }
 
 // Waiter describes a queued request in a query response.
@@ -187,6 +191,8 @@ type Lock struct {
 	Waiters         []Waiter             `wire:"1000"`     // first waiters, in queue order
 	LimitOverridden bool                 `optional:"true"` // true if SetSlots set the limit
 	PreviousResult  locktypes.WorkResult `optional:"true"` // result of the work under the last hold
+	// Pool is zero unless the lock is a pool. The holders of a pool are its members.
+	Pool locktypes.PoolStatus `optional:"true"`
 }
 
 // LockReply is the response to Get. Holders and waiters that do not fit in a frame are omitted, but

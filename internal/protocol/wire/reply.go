@@ -41,6 +41,11 @@ type Outcome struct {
 	// BlockedBy is the list of traced holds for which the request waited, or the longest of them.
 	// It is set only in WaitOver, and only if the request's metadata has a sampled trace context.
 	BlockedBy []Blocker `wire:"128" optional:"true"`
+	// Item is the item that a pool has granted. The name of its lock is that of the pool, a slash
+	// and the item. In the response to a retry, it is empty if the hold has already ended.
+	Item string `wire:"512" optional:"true"`
+	// PoolCount is the count of the pool at the time of that grant, or 0 if its items are listed.
+	PoolCount uint32 `optional:"true"`
 }
 
 // MaxBlockers is the maximum length of Outcome.BlockedBy.

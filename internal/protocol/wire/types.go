@@ -57,6 +57,9 @@ const (
 	TypeCloseOnDisconnect Type = 0x2e
 	TypeListJobs          Type = 0x2f
 	TypeForgetJob         Type = 0x30
+	TypeSetPool           Type = 0x31
+	TypeGetPool           Type = 0x32
+	TypeListPools         Type = 0x33
 
 	TypeWaitOver       Type = 0x40
 	TypeRevoked        Type = 0x41
@@ -92,6 +95,8 @@ const (
 
 	TypeCertificateReply Type = 0x99
 	TypeJobsReply        Type = 0x9a
+	TypePoolReply        Type = 0x9b
+	TypePoolsReply       Type = 0x9c
 )
 
 // These frame types mark requests with a field that a node must never ignore. The body is encoded
@@ -200,6 +205,9 @@ var registry = register(
 	newMessage[ReadKey],
 	newMessage[ListJobs],
 	newMessage[ForgetJob],
+	newMessage[SetPool],
+	newMessage[GetPool],
+	newMessage[ListPools],
 
 	newMessage[WaitOver],
 	newMessage[Revoked],
@@ -233,6 +241,8 @@ var registry = register(
 	newMessage[TopReply],
 	newMessage[KeyReply],
 	newMessage[JobsReply],
+	newMessage[PoolReply],
+	newMessage[PoolsReply],
 )
 
 func newMessage[T any, M interface {

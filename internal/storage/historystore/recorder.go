@@ -132,7 +132,9 @@ func (r *recorder) apply(p Position, events []locktable.Event, now, notBefore in
 			if e.Kind == locktable.HoldEnded {
 				e.Waited = r.waitOf(e.Token)
 			}
-			r.add(p, e)
+			if e.Kind == locktable.HoldEnded || e.IsFailedWait() {
+				r.add(p, e)
+			}
 			// The events of a hold with several names are adjacent.
 			if i+1 == len(events) || events[i+1].Token != e.Token {
 				delete(r.waited, e.Token)

@@ -196,7 +196,7 @@ func (s *Store) deferApplyLocked(p Position, events []locktable.Event, now, notB
 		return
 	}
 	for i := range events {
-		if kind := events[i].Kind; kind == locktable.HoldEnded || kind == locktable.WaitFailed {
+		if e := &events[i]; e.Kind == locktable.HoldEnded || e.IsFailedWait() {
 			s.recorder.overflowed++
 		}
 	}

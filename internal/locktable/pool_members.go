@@ -1,0 +1,197 @@
+package locktable
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// This file tracks the members of a pool and their shards, and restarts shards whose work has ended
+// without a move.
+
+const (
+	// startFraction divides the settle time into the wait of a pool's first member.
+	startFraction = 5
+	// restartDelay is the minimum time between two grants of a shard whose work ends by itself. It is
+	// multiplied by the number of consecutive failures, up to maxFailures.
+	restartDelay = time.Second
+	maxFailures  = 5
+	// stableShardAge is the duration of a hold after which the shard's earlier failures do not count.
+	stableShardAge = time.Minute
+	// maxPauseFactor limits the pause of a failing member to a multiple of the settle time.
+	maxPauseFactor = 32
+)
+
+// member is the part of a hold that makes it a membership.
+type member struct {
+	// readyAt is the cluster time from which shards may move to the member. It is the end of the
+	// settle time, or of a pause.
+	readyAt time.Duration
+	// pause is the length of the latest pause, or 0; see pauseMember.
+	pause time.Duration
+
+	// The following fields are derived.
+	hold     *hold
+	requests []*waiter         // oldest first
+	kept     orderedList[hold] // shards that are neither moving nor outdated, by token
+	outdated orderedList[hold] // shards that must move because the pool has changed, by token
+}
+
+// member returns the member with the given token, or nil.
+func (p *pool) member(token uint64) *member {
+	i, found := slices.BinarySearchFunc(p.members, token, func(m *member, token uint64) int {
+		return cmp.Compare(m.hold.token, token)
+	})
+	if !found {
+		return nil
+	}
+	return p.members[i]
+}
+
+// addMember adds a new member. The first one waits briefly for others, because it would otherwise
+// start every shard and then stop most of them again.
+func (t *Table) addMember(p *pool, m *member) {
+	if len(p.members) == 0 {
+		p.opensAt = addSaturating(t.clock, p.def.Settle/startFraction)
+		t.touch(p)
+	}
+	p.members = append(p.members, m)
+	t.wakePool(p)
+}
+
+// removeMember ends the requests of a member. Its shards remain held until they are released.
+func (t *Table) removeMember(p *pool, m *member) {
+	for len(m.requests) > 0 {
+		if w := m.requests[0]; w.session.Alive() {
+			t.failWaiter(w, NotHeld)
+		} else {
+			t.dropWaiter(w)
+		}
+	}
+	p.members = slices.DeleteFunc(p.members, func(other *member) bool { return other == m })
+	t.wakePool(p)
+}
+
+// indexShards computes the state that is derived from the shards and the definition of a pool.
+func (t *Table) indexShards(p *pool) {
+	for _, m := range p.members {
+		m.kept, m.outdated = orderedList[hold]{}, orderedList[hold]{}
+	}
+	p.delayed, p.resized = 0, 0
+	var moving []*hold
+	for h := range p.shards.all {
+		g := h.details().item
+		if g.count != p.def.Count {
+			p.resized++
+		}
+		switch m := p.member(g.member); {
+		case h.extra.endReason != NotEnded:
+			p.delayed++
+		case g.moveKey != 0:
+			moving = append(moving, h)
+		case m == nil:
+		case g.count != p.def.Count || t.pools.items[h.lock.name].pool != p:
+			m.outdated.push(h.token, h)
+		default:
+			m.kept.push(h.token, h)
+		}
+	}
+	slices.SortFunc(moving, func(a, b *hold) int { return cmp.Compare(a.details().item.moveKey, b.details().item.moveKey) })
+	p.moving = orderedList[hold]{}
+	for _, h := range moving {
+		p.moving.push(h.details().item.moveKey, h)
+	}
+}
+
+// isShard reports whether a pool has granted h to a member.
+func (h *hold) isShard() bool { return h.details().item != nil && h.details().item.member != 0 }
+
+// poolOf returns the pool of a shard.
+func (t *Table) poolOf(h *hold) *pool { return t.locks.byName[h.poolName()].asPool() }
+
+// endShard records that the work under a shard has ended. isReturned is true if the owner has used
+// and released the hold. If it did so without a move, endShard returns the cluster time before which
+// the shard must not restart. Otherwise it returns 0.
+func (t *Table) endShard(h *hold, isReturned bool, workEnd *WorkEnd) (restartAt time.Duration) {
+	p, g := t.poolOf(h), h.details().item
+	m, failures := p.member(g.member), g.failures
+	wasKept := m != nil && m.kept.get(h.token) != nil
+	if m != nil {
+		m.kept.remove(h.token)
+		m.outdated.remove(h.token)
+	}
+	p.moving.remove(g.moveKey)
+	p.delayed++
+	g.failures = 0
+	t.wakePool(p)
+	if !isReturned || !wasKept {
+		return 0
+	}
+	if workEnd.OrZero().Result.Outcome == locktypes.Failed {
+		if t.clock-h.since >= stableShardAge {
+			failures = 0
+		}
+		if failures == 0 { // A shard that has also failed elsewhere is no evidence against the member.
+			t.pauseMember(p, m)
+		}
+		g.failures = min(failures+1, maxFailures)
+	}
+	return addSaturating(h.since, restartDelay*time.Duration(max(g.failures, 1)))
+}
+
+// pauseMember suspends the moves to a member whose work has failed, so that a broken member rarely
+// interrupts working shards. The pause doubles if the member fails again soon after its end.
+func (t *Table) pauseMember(p *pool, m *member) {
+	maxPause := maxPauseFactor * p.def.Settle
+	switch {
+	case m.pause == 0 || t.clock-m.readyAt > maxPause:
+		m.pause = p.def.Settle
+	case t.clock >= m.readyAt:
+		m.pause = min(2*m.pause, maxPause)
+	}
+	m.readyAt = max(m.readyAt, addSaturating(t.clock, m.pause))
+	t.touch(m.hold)
+}
+
+// removeShard is called when an ended shard no longer blocks its lock.
+func (t *Table) removeShard(h *hold) {
+	p := t.poolOf(h)
+	p.shards.remove(h.token)
+	p.delayed--
+	if h.details().item.count != p.def.Count {
+		p.resized--
+	}
+	t.wakePool(p)
+}
+
+// retryElsewhere grants the item of a removed shard to another member if its work has failed. By
+// the shares, the item would return to the same member, which may be broken. The token selects the
+// new member, so that repeated failures eventually reach every member.
+func (t *Table) retryElsewhere(h *hold) {
+	p, g, name := t.poolOf(h), h.details().item, h.lock.name
+	isFree := t.locks.byName[name] == nil && t.pools.items[name].pool == p
+	if g.failures == 0 || !isFree || p.resized > 0 || t.inEmbargo() {
+		return
+	}
+	t.budget.chargeSteps(len(p.members))
+	var candidates []*member
+	for _, m := range p.members {
+		if m.hold.token != g.member && t.isRequesting(m) {
+			candidates = append(candidates, m)
+		}
+	}
+	if len(candidates) == 0 {
+		candidates = slices.DeleteFunc([]*member{p.member(g.member)}, func(m *member) bool { return !t.isRequesting(m) })
+	}
+	if len(candidates) > 0 {
+		m := candidates[(h.token*fingerprintMultiplier>>32)%uint64(len(candidates))]
+		t.grantItemTo(m.requests[0], p, name, g.failures)
+	}
+}
+
+// isRequesting reports whether m, which may be nil, can receive an instruction now.
+func (t *Table) isRequesting(m *member) bool {
+	return m != nil && len(m.requests) > 0 && t.isValid(m.hold)
+}
