@@ -71,9 +71,14 @@ var KnownErrors = []ErrorInfo{
 	},
 	{
 		Err: client.ErrWrongKind, Code: "wrong-kind", Status: http.StatusConflict, ExitCode: ExitFailure,
-		Cause: "The request is for a semaphore and the name is in use as a plain lock, or the reverse. " +
+		Cause: "The name is in use as another kind than the request's: a plain lock, a semaphore or a pool. " +
 			"The request can also be for more slots than `lockd slots` has set.",
 		Remedy: "check the kind and number of slots with lockd show NAME",
+	},
+	{
+		Err: client.ErrNoPool, Code: "no-pool", Status: http.StatusNotFound, ExitCode: ExitFailure,
+		Cause:  "The pool does not exist, or was deleted.",
+		Remedy: "list the pools with lockd pool ls, or create one with lockd pool set",
 	},
 	{
 		Err: client.ErrNotHeld, Code: "not-held", Status: http.StatusGone, ExitCode: ExitFailure,

@@ -125,6 +125,9 @@ func requestsForHold(id uint64, ref wire.Ref, seq uint64, name string, token uin
 		&wire.Watch{ID: id, Name: name},
 		&wire.ListJobs{ID: id, Prefix: "a/"},
 		&wire.ForgetJob{ID: id, Name: name},
+		&wire.SetPool{ID: id, Name: name, Delete: true},
+		&wire.GetPool{ID: id, Name: name},
+		&wire.ListPools{ID: id, Prefix: "a/"},
 	}
 }
 

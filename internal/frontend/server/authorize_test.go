@@ -50,13 +50,14 @@ func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 		"Break": true, "TakeLease": true, "RenewLease": true, "SetValue": true, "Nominate": true,
 		// These requests affect only the locks that they name, or the caller's session.
 		"Open": false, "Acquire": false, "SetSlots": false, "Ready": false, "UpdateKeys": false, "ForgetJob": false,
+		"SetPool": false,
 		// The secret session or lease ID authorizes these requests.
 		"Close": false, "Release": false, "Cancel": false, "ReleaseLease": false, "CloseOnDisconnect": false,
 		// Queries are allowed if their response omits the forbidden lock. They are rejected if they
 		// need permission for all locks or for another prefix.
 		"Get": false, "History": false, "CheckTokens": false, "Watch": false, "Status": false, "ReadKey": false,
 		"List": true, "GetSession": true, "ListSessions": true, "Top": true, "CheckCertificate": false,
-		"ListJobs": true,
+		"ListJobs": true, "ListPools": true, "GetPool": false,
 	}
 	for n := range 256 {
 		kind := wire.Type(n)

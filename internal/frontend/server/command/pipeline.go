@@ -94,6 +94,10 @@ func (p *Pipeline) Admit(ctx context.Context, cmd *Command, tableCmd locktable.C
 	if err := locktable.Validate(tableCmd); res == nil && err != nil {
 		res = request.Reject(wire.Invalid, 0, err.Error())
 	}
+	if required := locktable.RequiredVersion(tableCmd); res == nil && required > version {
+		res = request.Reject(wire.Unsupported, 0,
+			fmt.Sprintf("the request requires cluster version %d; finish the upgrade of all nodes", required))
+	}
 	return res
 }
 

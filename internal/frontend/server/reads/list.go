@@ -147,7 +147,7 @@ func (l *lister) addToGroup(lock locktable.ScannedLock, hold locktable.ActiveHol
 func (l *lister) summarize(lock locktable.ScannedLock, hold locktable.ActiveHold) wire.Summary {
 	held, waiting := lock.Counts()
 	s := wire.Summary{
-		Name: lock.Name(), Limit: lock.Limit(), NewestToken: lock.Newest(),
+		Name: lock.Name(), Limit: lock.Limit(), NewestToken: lock.Newest(), IsPool: lock.IsPool(),
 		HolderCount: uint64(max(held, 0)), WaiterCount: uint64(max(waiting, 0)),
 	}
 	if hold.Token != 0 && (l.req.WithHolder || l.req.FilterByHolder) {

@@ -48,7 +48,7 @@ func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.
 	lock = wire.Lock{
 		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue, 0)),
 		Floor: v.Floor, NewestToken: v.Newest, PreviousHold: v.Last, PreviousResult: v.LastResult,
-		LimitOverridden: v.Fixed,
+		LimitOverridden: v.Fixed, Pool: v.Pool,
 	}
 	if req.Lease != (wire.ID{}) {
 		v.Holders = nil
@@ -102,6 +102,7 @@ func toWireHolder(h locktable.Holder) wire.Holder {
 		Token: h.Token, Session: h.Session.PublicRef(), Owner: h.Owner, Mode: h.Mode, GrantedAt: h.Since,
 		Levels: uint64(max(h.Levels, 0)), Names: h.Names, Lease: h.Lease, ExpiresAt: h.Until, EndReason: h.Ended,
 		Value: h.Value, Metadata: h.Metadata, Account: h.Account,
+		Shards: uint32(h.Shards), PoolCount: h.PoolCount,
 	}
 	if e := h.WorkEnd; e != nil {
 		holder.Result, holder.Worked = e.Result, max(e.At-h.Since, 1)

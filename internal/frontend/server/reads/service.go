@@ -91,6 +91,10 @@ func (s *Service) Execute(ctx context.Context, q *request.Query) (m wire.Message
 			m = reply
 		case *wire.ListJobs:
 			m = s.listJobs(t, q, req, clock)
+		case *wire.GetPool:
+			m = getPool(t, q, req)
+		case *wire.ListPools:
+			m = listPools(t, q, req)
 		case *wire.GetSession:
 			m = &wire.SessionReply{ID: q.ID, Index: index, Clock: clock, Age: age, Sessions: getSession(t, req)}
 		case *wire.ListSessions:
@@ -186,6 +190,10 @@ func MinEncodedSize(m wire.Message) (n int) {
 	case *wire.JobsReply:
 		for i := range m.Jobs {
 			n += len(m.Jobs[i].Name) + len(m.Jobs[i].Last.Metadata) + len(m.Jobs[i].Running.Metadata)
+		}
+	case *wire.PoolReply:
+		for i := range m.Items {
+			n += len(m.Items[i].Name) + len(m.Items[i].Metadata)
 		}
 	case *wire.SessionReply:
 		for i := range m.Sessions {

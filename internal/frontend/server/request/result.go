@@ -68,6 +68,7 @@ func ToWireOutcome(r locktable.Reply) wire.Outcome {
 		Code: wire.Code(r.Code), Token: r.Token, Floor: r.Floor, Deadline: r.Deadline,
 		WaitersAhead: uint64(max(r.Ahead, 0)), WaitersBehind: uint64(max(r.Behind, 0)),
 		PreviousHold: r.Previous, PreviousResult: r.PreviousResult, Slot: r.Slot,
+		Item: r.Item, PoolCount: r.PoolCount,
 	}
 }
 
@@ -82,7 +83,7 @@ func NamesHolder(code locktable.Code) bool {
 // a request in the given mode could share the lock with it.
 func ConflictingHolder(t *locktable.Table, name string, mode locktable.Mode) string {
 	lock, _ := t.Lock(name, 1)
-	if len(lock.Holders) == 0 {
+	if len(lock.Holders) == 0 || lock.Pool.Name != "" {
 		return ""
 	}
 	holder := lock.Holders[0]

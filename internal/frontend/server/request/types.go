@@ -237,6 +237,17 @@ var requestTypes = [256]Type{
 		}),
 		audit: func(wire.Message) AuditOptions { return AuditOptions{} },
 	},
+	wire.TypeSetPool: {
+		method:     "lockd.v1.Pool/Set",
+		Permission: Permission{access.Break, NamedLocks},
+		command: newCommandType(
+			func(c *locktable.SetPool) bool { return !c.Delete },
+			func(m *wire.SetPool) (CommandInfo, *locktable.SetPool) {
+				return CommandInfo{ID: m.ID, Trace: m.Trace, Name: m.Name},
+					&locktable.SetPool{Name: m.Name, Config: m.Config, Delete: m.Delete}
+			}),
+		audit: adapt(func(m *wire.SetPool) AuditOptions { return AuditOptions{Count: uint32(m.Config.Size())} }),
+	},
 	wire.TypeNominate: {
 		method:     "lockd.v1.Lock/Nominate",
 		Permission: Permission{access.Hold, WholeHold},
@@ -319,6 +330,22 @@ var requestTypes = [256]Type{
 		names:         adapt(func(m *wire.ListJobs) []string { return []string{m.Prefix} }),
 		Filtered:      func(wire.Message) bool { return true },
 		query:         adapt(func(m *wire.ListJobs) *Query { return &Query{ID: m.ID, Trace: m.Trace, Stale: m.Stale} }),
+	},
+	wire.TypeGetPool: {
+		method:        "lockd.v1.Pool/Get",
+		Permission:    Permission{access.See, NamedLocks},
+		allowReadOnly: true,
+		query: adapt(func(m *wire.GetPool) *Query {
+			return &Query{ID: m.ID, Trace: m.Trace, Name: m.Name, Stale: m.Stale}
+		}),
+	},
+	wire.TypeListPools: {
+		method:        "lockd.v1.Pool/List",
+		Permission:    Permission{access.See, NamedLocks},
+		allowReadOnly: true,
+		names:         adapt(func(m *wire.ListPools) []string { return []string{m.Prefix} }),
+		Filtered:      func(wire.Message) bool { return true },
+		query:         adapt(func(m *wire.ListPools) *Query { return &Query{ID: m.ID, Trace: m.Trace, Stale: m.Stale} }),
 	},
 	wire.TypeGetSession: {
 		method:        "lockd.v1.Session/Get",
