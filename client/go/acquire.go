@@ -113,6 +113,9 @@ func (req *acquireRequest) init(c *Client, names []string, wait time.Duration, o
 		req.fixStartTime()
 		req.msg.Options = slices.Collect(req.job.All)
 	}
+	if req.pool != nil {
+		req.msg.Options = slices.Collect(req.pool.options.All)
+	}
 	if req.session == nil {
 		req.session = c.Session()
 	}
@@ -195,7 +198,7 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	isLease := msg.LeaseTTL > 0
 	// Leases, candidates and traced requests carry their own metadata. Other holds inherit the
 	// session's metadata.
-	if isCandidate := req.op == opCampaign; len(msg.Trace) > 0 || isLease || isCandidate {
+	if isCandidate := req.isStandingRole(); len(msg.Trace) > 0 || isLease || isCandidate {
 		msg.Metadata = c.callerMetadata(ctx,
 			wire.Metadata{Identity: req.session.cfg.Identity, Trace: msg.Trace, Candidate: isCandidate})
 	}

@@ -145,7 +145,8 @@ func (c *Client) runCommand(ctx context.Context, op, name string, request func(i
 	if err != nil {
 		return err
 	}
-	if _, err = parseOutcome(m, op, name); errors.Is(err, ErrNotHeld) && req.outcomeUnknown {
+	if _, err = parseOutcome(m, op, name); req.outcomeUnknown &&
+		(errors.Is(err, ErrNotHeld) || errors.Is(err, ErrNoPool)) {
 		return nil // an earlier attempt probably succeeded, and nothing is left to do
 	}
 	return err

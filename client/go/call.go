@@ -65,7 +65,7 @@ type pendingCall struct {
 // A result is the outcome of a pendingCall.
 type result struct {
 	lock    *Lock         // nil for a lease
-	outcome *wire.Outcome // set for a lease or an update of keys
+	outcome *wire.Outcome // set for a lease, an update of keys, or the move of a shard
 
 	// firstSent is the client time at which a lease request was first sent.
 	firstSent time.Duration

@@ -1,7 +1,7 @@
 // Package client is the Go client for lockd, a distributed lock service.
 //
-// A [Client] provides locks, semaphores, leases, leader election and watches. Most programs create
-// one Client and share it:
+// A [Client] provides locks, semaphores, leases, leader election, pools and watches. Most programs
+// create one Client and share it:
 //
 //	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 //	defer stop()

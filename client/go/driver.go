@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -417,6 +418,9 @@ func (d *driver) handleAcquired(e clientcore.Acquired) {
 		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
 	call.noteBlockers(out) // out is valid only during this step
+	if out.Item != "" {
+		call.name = locktypes.ItemLock(call.name, out.Item)
+	}
 	if call.acquire.msg.LeaseTTL > 0 {
 		ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.msg.Lease), Token: out.Token}
 		switch {
@@ -461,7 +465,7 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 	delete(d.calls, e.Call)
 	call.noteBlockers(e.Body)
 	switch {
-	case e.Code == clientcore.Done && call.op == opUpdateKeys:
+	case e.Code == clientcore.Done && (call.op == opUpdateKeys || call.op == opShards):
 		out, _ := e.Body.(*wire.Outcome)
 		call.finish(result{outcome: new(*out)})
 	case e.Code == clientcore.Done:

@@ -153,12 +153,16 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 		if time.Since(start) >= stableLeadershipAge {
 			attempt = 0
 		}
-		pause, cancel := context.WithCancel(ctx)
-		stop := context.AfterFunc(c.until(phaseDraining), cancel)
-		backoff(pause, attempt, campaignBackoff, maxCampaignBackoff)
-		stop()
-		cancel()
+		c.pauseCampaign(ctx, attempt)
 	}
+}
+
+// pauseCampaign backs off before the next attempt, until ctx ends or the client starts to close.
+func (c *Client) pauseCampaign(ctx context.Context, attempt int) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.until(phaseDraining), cancel)()
+	backoff(ctx, attempt, campaignBackoff, maxCampaignBackoff)
 }
 
 // isFatalCampaignError reports whether retrying the campaign would fail again. A lost session or an

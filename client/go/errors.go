@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -58,8 +59,8 @@ var (
 	// or when a lease ID is already in use.
 	ErrAlreadyHeld = newSubError(ErrInvalid, "already held by an enclosing lock")
 
-	// ErrWrongKind is returned when a name that is in use as a semaphore is requested as a plain
-	// lock, or vice versa.
+	// ErrWrongKind is returned when a name that is in use as a plain lock, a semaphore or a pool is
+	// requested as another of these kinds.
 	ErrWrongKind = newSubError(ErrInvalid, "lock is in use with a different kind or number of slots")
 
 	// ErrVersion is returned when the client and the node are incompatible.
@@ -171,13 +172,15 @@ func codeSentinel(code wire.Code) error {
 		return ErrAlreadyHeld
 	case wire.WrongKind:
 		return ErrWrongKind
+	case wire.NoPool:
+		return ErrNoPool
 	case wire.Deadlock:
 		return ErrDeadlock
 	case wire.BeingBroken:
 		return ErrBroken
 	case wire.SessionUnknown:
 		return ErrSessionExpired
-	case wire.Invalid, wire.Malformed, wire.TooLarge:
+	case wire.Invalid, wire.Malformed, wire.TooLarge, wire.PoolFull:
 		return ErrInvalid
 	case wire.Overloaded, wire.TooManyWaiters, wire.TooManyHolds, wire.TooManyWaits, wire.TooManyPerLock:
 		return ErrOverloaded
@@ -197,6 +200,7 @@ func codeSentinel(code wire.Code) error {
 		wire.Granted,
 		wire.Reentered,
 		wire.Queued,
+		wire.Move,
 		wire.Cancelled,
 		wire.StaleSeq,
 		wire.WindowFull,
@@ -239,6 +243,8 @@ func codeDetail(code wire.Code) string {
 		return code.String() + "; spread the requests over several sessions"
 	case wire.TooManyWaiters:
 		return code.String() + " for this lock"
+	case wire.PoolFull:
+		return fmt.Sprintf("the pool has the maximum of %d members", locktypes.MaxPoolMembers)
 	case wire.BeingBroken:
 		return "the lease cannot be renewed past the grace period and will expire"
 	case wire.RunFailed:

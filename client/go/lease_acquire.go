@@ -71,7 +71,6 @@ func (c *Client) acquireLease(
 	if !c.unclaimedLeases.remove(lease.ref.ID) {
 		return nil, &Error{Op: opLease, Name: name, Err: ErrClosed}
 	}
-	lease.names, lease.req = names, req
 	return lease, nil
 }
 
@@ -94,7 +93,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 		r := c.acquire(ctx, new(*req))
 		switch {
 		case r.err == nil:
-			return c.newGrantedLease(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, *r)
+			return c.leaseFor(ctx, req, r.outcome.Token, *r)
 		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || hasExternalLeaseID(ctx):
 			if r.lostSession != (wire.Ref{}) { // the lease may have been granted in a lost session
 				c.releaseAbandoned(LeaseRef{Name: name, ID: id}, r.lostSession, ttl)
@@ -107,16 +106,31 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 		ref := LeaseRef{Name: name, ID: id}
 		out, err := c.findOrphanedLease(ctx, r.lostSession, &ref)
 		if ref.Token != 0 {
-			err = c.readPrevious(ctx, req.msg.Names, &out)
+			err = c.readPrevious(ctx, req.withItem(&out).msg.Names, &out)
 		}
 		if err != nil {
 			c.releaseAbandoned(ref, r.lostSession, ttl)
 			return nil, err
 		}
 		if ref.Token != 0 {
-			return c.newGrantedLease(ctx, ref, ttl, result{outcome: &out, wasQueued: true})
+			return c.leaseFor(ctx, req, ref.Token, result{outcome: &out, wasQueued: true})
 		}
 	}
+}
+
+// leaseFor returns the Lease for the grant of req.
+func (c *Client) leaseFor(ctx context.Context, req *acquireRequest, token uint64, r result) (*Lease, error) {
+	if req.pool != nil && r.outcome.Item == "" {
+		r.wasQueued = true // the lease has ended, which the renewal reports
+	}
+	req = req.withItem(r.outcome)
+	ref := LeaseRef{Name: req.msg.Names[0], ID: LeaseID(req.msg.Lease), Token: token}
+	l, err := c.newGrantedLease(ctx, ref, req.msg.LeaseTTL, r)
+	if err != nil {
+		return nil, err
+	}
+	l.names, l.req = req.msg.Names, req
+	return l, nil
 }
 
 // newGrantedLease returns the Lease for a grant. If the request was queued, the time of the grant

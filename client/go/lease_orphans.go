@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -12,8 +13,8 @@ import (
 )
 
 // findOrphanedLease looks up a lease that was requested in a lost session. If the lease exists, it
-// sets the token in ref and returns the floor and the first slot. It first waits until the cluster
-// has ended the session, because no grant can occur after that.
+// completes ref and returns the floor, the first slot and the item of a pool. It first waits until
+// the cluster has ended the session, because no grant can occur after that.
 func (c *Client) findOrphanedLease(ctx context.Context, sessionRef wire.Ref, ref *LeaseRef) (wire.Outcome, error) {
 	var out wire.Outcome
 	if err := c.awaitSessionEnd(ctx, sessionRef, ref.Name); err != nil {
@@ -26,6 +27,10 @@ func (c *Client) findOrphanedLease(ctx context.Context, sessionRef wire.Ref, ref
 	if len(info.Holders) > 0 {
 		h := info.Holders[0]
 		ref.Token, out.Floor = h.Token, info.Floor
+		if info.Pool != nil {
+			out.Item, out.PoolCount = strings.TrimPrefix(h.Names[0], ref.Name+"/"), uint32(h.PoolCount)
+			ref.Name, out.Floor = h.Names[0], h.Token
+		}
 		if len(h.Slots) > 0 {
 			out.Slot = uint32(h.Slots[0] + 1)
 		}

@@ -20,6 +20,7 @@ type Summary struct {
 	Held    int    // number of holds that block other requests
 	Waiting int    // number of queued requests
 	Newest  uint64 // token of the latest grant
+	IsPool  bool   // the lock is a pool, whose holders are its members
 
 	// HasHolder reports whether the fields from Holder to Liveness describe a holder. It is false
 	// if the lock has no active holder, or if none of [WithHolder], [HeldBy], [HeldOn] and
@@ -55,7 +56,7 @@ func newSummary(l *wire.Summary) Summary {
 	s := Summary{
 		Name: l.Name, Slots: int(l.Limit), Held: int(l.HolderCount), Waiting: int(l.WaiterCount),
 		Newest: l.NewestToken, HeldFor: l.HeldFor, GroupSize: int(l.GroupSize), Partial: l.Partial,
-		HasHolder: l.Token != 0,
+		HasHolder: l.Token != 0, IsPool: l.IsPool,
 	}
 	if s.HasHolder {
 		s.Holder, s.Origin = decodePerson(l.Metadata), decodeOrigin(l.Metadata, l.Account)

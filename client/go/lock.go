@@ -83,7 +83,7 @@ type Previous struct {
 func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 	return &Lock{
 		session:        s,
-		req:            call.acquire,
+		req:            call.acquire.withItem(out),
 		instance:       call.instance,
 		acquireCall:    call,
 		token:          out.Token,
@@ -179,7 +179,7 @@ func (l *Lock) Context() context.Context {
 			l.cancel(l.cause)
 		}
 		l.ctx = &holdContext{Context: l.heldCtx, hold: l}
-		if l.req.op == opCampaign {
+		if l.req.isStandingRole() {
 			l.ctx.Context = l.cancelOnShutdown(l.heldCtx)
 		}
 	}
@@ -200,7 +200,7 @@ func (l *Lock) workContext(caller context.Context) (context.Context, context.Can
 	if l.cause != nil {
 		cancelWork(l.cause)
 	}
-	if l.req.op == opCampaign {
+	if l.req.isStandingRole() {
 		ctx = l.cancelOnShutdown(ctx)
 	}
 	return &holdContext{Context: ctx, hold: l, caller: caller}, cancel

@@ -3,6 +3,8 @@ package client
 import (
 	"fmt"
 	"slices"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // A callKind is a property of a call that rules out some options.
@@ -19,6 +21,8 @@ var (
 	manyNames     = callKind{"several names", func(req *acquireRequest) bool { return len(req.msg.Names) > 1 }}
 	aSharedLock   = callKind{"a shared lock", func(req *acquireRequest) bool { return req.isShared }}
 	aScheduledJob = callKind{"a job with Every", func(req *acquireRequest) bool { return req.hasSchedule }}
+	aPool         = callKind{"a pool", func(req *acquireRequest) bool { return req.pool != nil || req.op == opShards }}
+	shards        = callKind{"RunShards", func(req *acquireRequest) bool { return req.op == opShards }}
 	noLeadLoop    = callKind{"a call other than Lead and RunElection", func(req *acquireRequest) bool {
 		return req.op != opCampaign || !req.hasFunction
 	}}
@@ -30,17 +34,22 @@ var optionRules = []struct {
 	isSet      func(*acquireRequest) bool
 	rejectedBy []callKind
 }{
-	{"Shared", func(req *acquireRequest) bool { return req.isShared }, []callKind{anElection}},
-	{"Slots", func(req *acquireRequest) bool { return req.msg.Mode == ModeSlot }, []callKind{anElection}},
+	{"Shared", func(req *acquireRequest) bool { return req.isShared }, []callKind{anElection, aPool}},
+	{"Slots", func(req *acquireRequest) bool { return req.msg.Mode == ModeSlot }, []callKind{anElection, aPool}},
+	{"AnyItem", func(req *acquireRequest) bool { return req.pool != nil }, []callKind{manyNames, shards}},
+	{"Timeout", func(req *acquireRequest) bool { return req.hasTimeout }, []callKind{shards}},
+	{"Priority", func(req *acquireRequest) bool { return req.priority != 0 }, []callKind{shards}},
+	{"OnQueued", func(req *acquireRequest) bool { return req.onQueued != nil }, []callKind{shards}},
+	{"MaxWait", func(req *acquireRequest) bool { return req.msg.Wait != wire.Forever }, []callKind{shards}},
 	{"MaxWait", func(req *acquireRequest) bool { return req.msg.Wait != 0 }, []callKind{aTry}},
-	{"AtLeast", func(req *acquireRequest) bool { return req.hasMinHold }, []callKind{aLease, aScheduledJob}},
+	{"AtLeast", func(req *acquireRequest) bool { return req.hasMinHold }, []callKind{aLease, aScheduledJob, aPool}},
 	{"AtMost", func(req *acquireRequest) bool { return req.hasLimit }, []callKind{aLease}},
 	{
 		"BackgroundRelease", func(req *acquireRequest) bool { return req.inBackground },
 		[]callKind{aLease, aScheduledJob},
 	},
-	{"Every", aScheduledJob.matches, []callKind{anElection, aSharedLock, aSemaphore, manyNames}},
-	{"ExpectEvery", func(req *acquireRequest) bool { return req.hasInterval }, []callKind{aScheduledJob}},
+	{"Every", aScheduledJob.matches, []callKind{anElection, aSharedLock, aSemaphore, manyNames, aPool}},
+	{"ExpectEvery", func(req *acquireRequest) bool { return req.hasInterval }, []callKind{aScheduledJob, aPool}},
 	{
 		"RetryFailed", func(req *acquireRequest) bool { return req.job != nil && req.job.RetryFailed },
 		[]callKind{aScheduledJob},
@@ -53,7 +62,7 @@ var optionRules = []struct {
 	},
 	{
 		"Reentrant", func(req *acquireRequest) bool { return req.msg.Reentrant },
-		[]callKind{aLease, aSemaphore, manyNames, aScheduledJob},
+		[]callKind{aLease, aSemaphore, manyNames, aScheduledJob, aPool},
 	},
 }
 
@@ -90,7 +99,7 @@ var readOptionRules = []struct {
 	{"PageSize", func(o *readOptions) bool { return o.pageSize != 0 }, []string{opList, opSessions}},
 	{
 		"PageTimeout", func(o *readOptions) bool { return o.pageTimeout != 0 },
-		[]string{opList, opSessions, opSession, opJobs},
+		[]string{opList, opSessions, opSession, opJobs, opPool, opPools},
 	},
 }
 

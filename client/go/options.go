@@ -185,6 +185,7 @@ type acquireRequest struct {
 	onQueued  func(QueueInfo)
 	hooks     *holdHooks
 	job       *locktypes.Options // copied to msg after validation; nil for most requests
+	pool      *poolRequest       // nil unless the request names a pool
 
 	callerCtx     context.Context // context of the acquire call, used for its values
 	reentersToken uint64          // token of the enclosing hold if the request is a re-entry
@@ -209,6 +210,10 @@ type acquireRequest struct {
 	externalLeaseID bool // see hasExternalLeaseID
 	metered         bool // the duration of the hold is to be recorded
 }
+
+// isStandingRole reports whether the request is for a role that lasts until the program ends: that
+// of a leader, or of the owner of a shard.
+func (req *acquireRequest) isStandingRole() bool { return req.op == opCampaign || req.op == opShards }
 
 // holdHooks configures how a hold or a queued request reacts to breaks, handovers and
 // higher-priority candidates.

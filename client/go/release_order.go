@@ -111,7 +111,7 @@ var errReleasePending = wrapBoth(ErrUnavailable, errors.New("an earlier release 
 func (req *acquireRequest) mayOvertake() bool {
 	m := &req.msg
 	return m.Mode == ModeExclusive && m.Priority == 0 && (m.Wait == 0 || m.Wait == wire.Forever) &&
-		m.LeaseTTL == 0 && !req.hasMinHold && req.reentersToken == 0 && req.onQueued == nil
+		m.LeaseTTL == 0 && !req.hasMinHold && req.reentersToken == 0 && req.onQueued == nil && req.pool == nil
 }
 
 // acquireInOrder is like Session.do for an acquire call, but saves the round trip of the pending

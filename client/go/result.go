@@ -41,9 +41,9 @@ const MaxMessageLen = locktypes.MaxMessageLen
 const opSetResult = "set result of"
 
 // ResultOf returns the result of work that returned err. The work was interrupted if err matches
-// [context.Canceled], [ErrLockLost] or [ErrYielded], and failed after any other error. An error
-// with an ExitCode method, such as that of package os/exec, supplies the exit code. The result
-// never contains the text of err.
+// [context.Canceled], [ErrLockLost], [ErrYielded] or [ErrMoved], and failed after any other error.
+// An error with an ExitCode method, such as that of package os/exec, supplies the exit code. The
+// result never contains the text of err.
 func ResultOf(err error) Result {
 	if err == nil {
 		return Result{Outcome: OutcomeSucceeded}
@@ -64,7 +64,7 @@ func ResultOf(err error) Result {
 
 func isInterruption(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, ErrLockLost) || errors.Is(err, ErrYielded) ||
-		errors.Is(err, errShuttingDown)
+		errors.Is(err, ErrMoved) || errors.Is(err, errShuttingDown)
 }
 
 // fitResult returns r in the form that the cluster accepts.

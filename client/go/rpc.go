@@ -180,6 +180,10 @@ func responseID(m wire.Message) (id uint64, ok bool) {
 		return m.ID, true
 	case *wire.KeyReply:
 		return m.ID, true
+	case *wire.PoolReply:
+		return m.ID, true
+	case *wire.PoolsReply:
+		return m.ID, true
 	case *wire.JobsReply:
 		return m.ID, true
 	case *wire.TopReply:

@@ -35,7 +35,7 @@ var (
 //
 // New and queued requests for locks and leases fail with [ErrClosed], unless they are nested in a
 // hold: made with its context, with [Parent], or by the goroutine that runs its function. Other
-// calls continue to work. A leader's context is canceled, but its hold stays valid.
+// calls continue to work. The context of a leader or a shard is canceled, but its hold stays valid.
 //
 // Shutdown then waits until every lock is unlocked or ctx ends, or for [DefaultShutdownTimeout] if
 // ctx has no deadline. It does not wait for leases, or for a lock in which the call is nested.
@@ -141,7 +141,7 @@ func (c *Client) checkAdmission(ctx context.Context, req *acquireRequest) error 
 	if !c.hasReached(phaseDraining) || !c.wasShutDown() {
 		return nil
 	}
-	if req.op == opCampaign {
+	if req.isStandingRole() {
 		return errShuttingDown
 	}
 	if req.op == opUnlock || req.msg.Parent != 0 || currentCaller(ctx).isNested() {

@@ -114,6 +114,10 @@ func (t *telemetry) endWait(
 	r *result,
 ) {
 	defer span.End()
+	if req.op == opShards && r.outcome != nil {
+		span.SetAttributes(attribute.String("lockd.outcome", "move"), attribute.Int64("lockd.token", int64(r.outcome.Token)))
+		return
+	}
 	outcome, metricOpts := outcomeAcquired, t.acquired
 	switch {
 	case errors.Is(r.err, ErrNotAcquired) && !errors.Is(r.err, ErrDeadlock):
@@ -221,7 +225,7 @@ func (t *telemetry) startHold(l *Lock) *holdSpan {
 		}
 		parent := encodeTrace(ctx)
 		ctx, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
-		isLeader := l.req.op == opCampaign
+		isLeader := l.req.isStandingRole()
 		started := &holdSpan{Span: span, parent: parent, isParent: hasCallerSpan || !isLeader}
 		if span.IsRecording() {
 			started.encoded = encodeTrace(ctx)

@@ -121,6 +121,7 @@ func publicID(ref clientcore.Ref) SessionID { return SessionID(ref.Public()) }
 // outcomeCodes maps outcome codes to core codes. Any other code is a rejection.
 var outcomeCodes = map[wire.Code]clientcore.Code{
 	wire.OK:             clientcore.Done,
+	wire.Move:           clientcore.Done,
 	wire.Granted:        clientcore.Granted,
 	wire.Reentered:      clientcore.Granted,
 	wire.Queued:         clientcore.Queued,

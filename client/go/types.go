@@ -83,7 +83,8 @@ type Origin struct {
 	// TraceID is the hexadecimal ID of the trace in which the client made the request.
 	TraceID string
 
-	// Candidate reports whether the request campaigns in an election.
+	// Candidate reports whether the request campaigns in an election, or is for a shard or the
+	// membership of a pool.
 	Candidate bool
 }
 
@@ -139,6 +140,12 @@ type Holder struct {
 
 	// Restored reports whether the hold is a key from before a restore, which cannot be renewed.
 	Restored bool
+
+	// Shards is the number of shards that a member of a pool keeps, without those that are moving.
+	Shards int
+
+	// PoolCount is [Lock.PoolCount] if a pool has granted the hold.
+	PoolCount int
 }
 
 // Waiter describes a queued request.
@@ -183,6 +190,7 @@ type LockInfo struct {
 	Waiters    []Waiter      // in queue order; truncated to the Limit option
 	Index      uint64        // log index at which the state was read
 	Age        time.Duration // for a stale read, the maximum age of the state
+	Pool       *PoolStatus   // nil unless the lock is a pool, whose holders are its members
 }
 
 // Node describes a member of the cluster.
@@ -275,25 +283,30 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 		Index:      r.Index,
 		Age:        r.Age,
 	}
+	if l.Pool.Name != "" {
+		info.Pool = new(l.Pool)
+	}
 	for _, h := range l.Holders {
 		holder := Holder{
-			Person:   decodePerson(h.Metadata),
-			Token:    h.Token,
-			Session:  SessionID(h.Session.Public()),
-			Owner:    h.Owner,
-			Mode:     h.Mode,
-			Since:    max(r.Clock-h.GrantedAt, 0),
-			Levels:   int(h.Levels),
-			Names:    h.Names,
-			Lease:    LeaseID(h.Lease),
-			Ended:    h.EndReason,
-			Retained: h.Retained,
-			Result:   h.Result.After(h.Retained),
-			Worked:   h.Worked,
-			Value:    h.Value,
-			Metadata: h.Metadata,
-			Origin:   decodeOrigin(h.Metadata, h.Account),
-			Liveness: Liveness(h.Liveness),
+			Person:    decodePerson(h.Metadata),
+			Token:     h.Token,
+			Session:   SessionID(h.Session.Public()),
+			Owner:     h.Owner,
+			Mode:      h.Mode,
+			Since:     max(r.Clock-h.GrantedAt, 0),
+			Levels:    int(h.Levels),
+			Names:     h.Names,
+			Lease:     LeaseID(h.Lease),
+			Ended:     h.EndReason,
+			Retained:  h.Retained,
+			Result:    h.Result.After(h.Retained),
+			Worked:    h.Worked,
+			Value:     h.Value,
+			Metadata:  h.Metadata,
+			Origin:    decodeOrigin(h.Metadata, h.Account),
+			Liveness:  Liveness(h.Liveness),
+			Shards:    int(h.Shards),
+			PoolCount: int(h.PoolCount),
 		}
 		if h.ExpiresAt != 0 {
 			holder.Left = max(h.ExpiresAt-r.Clock, 0)

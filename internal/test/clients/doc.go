@@ -88,6 +88,13 @@
 //	                                          statement. Does nothing if the language has none.
 //	cancel     of                             Cancels a lock, campaign, lease, watch or observe
 //	                                          request. Does nothing if the request has finished.
+//	set_pool   name, count?, names?,          Sets a pool. names lists its items. With the field
+//	           settle_ms?                     any, a lock or lease request names a pool, and its
+//	                                          response has item and pool_count.
+//	delete_pool  name                         Deletes a pool.
+//	shards     name, value                    Runs the shards of a pool until a shutdown or an
+//	                                          error. Each function ignores its signal, and ends
+//	                                          with a finish request that also has its token.
 //	check      name, token                    validity (valid, stale or free)
 //	leader     name                           token (0 if there is no leader), value, identity
 //	holder     name, liveness?                Reads the first holder: token, identity, ORIGIN, and
@@ -113,11 +120,11 @@
 //
 // The "error" field is one of not-acquired (the lock was not granted within wait_ms), cancelled,
 // wrong-kind, invalid, not-held (also used for a lease that has ended), already-held, unsupported,
-// lost, broken, unauthenticated, forbidden, closed, unavailable or deadline (the caller's). Other
-// errors may use any other string. Three errors take precedence over their general forms: skipped and
-// missed over not-acquired, and time-limit over lost. With not-acquired and missed, "identity" is the
-// holder that the error names. The "kind" field has the error's class, if it has one: busy, lost,
-// unavailable or invalid.
+// no-pool, lost, broken, unauthenticated, forbidden, closed, unavailable or deadline (the
+// caller's). Other errors may use any other string. Three errors take precedence over their general
+// forms: skipped and missed over not-acquired, and time-limit over lost. With not-acquired and
+// missed, "identity" is the holder that the error names. The "kind" field has the error's class, if
+// it has one: busy, lost, unavailable or invalid.
 //
 // # Events
 //
@@ -137,6 +144,7 @@
 //     this event after a release or close.
 //   - entered, when the function of a with, work or elect request starts, or a lead request is
 //     elected. For work, "deadline" is true if the function can see the deadline or its signal.
+//   - entered and stopping for each function of a shards request, with token, item and pool_count.
 //   - detached, when the task of a with request has received the lock.
 //   - stopping, when the client signals the function of an elect request to stop.
 //   - yielding, when the client signals a leader to stop for a candidate with a higher priority.

@@ -29,7 +29,7 @@ var errorClasses = map[string]string{
 	"lost": "lost", "broken": "lost", "time-limit": "lost", "not-held": "lost",
 	"unavailable": "unavailable", "closed": "unavailable",
 	"invalid": "invalid", "wrong-kind": "invalid", "already-held": "invalid", "unsupported": "invalid",
-	"unauthenticated": "invalid", "forbidden": "invalid",
+	"unauthenticated": "invalid", "forbidden": "invalid", "no-pool": "invalid",
 }
 
 // A driver is a subprocess that runs the client under test. Its methods must be called from the

@@ -44,7 +44,7 @@ type goDriver struct {
 	client    *client.Client
 	hooks     blockingHooks
 	holds     sync.Map // maps a request ID to a *client.Lock or a *client.Lease
-	finishers sync.Map // maps a request ID to the function that the finish operation calls
+	finishers sync.Map // maps a finishKey to the function that the finish operation calls
 }
 
 func (d *goDriver) connect(r clients.Request) error {
@@ -196,6 +196,9 @@ func (d *goDriver) options(r clients.Request) []client.Option {
 	if r.TimeoutMillis > 0 {
 		opts = append(opts, client.Timeout(millis(r.TimeoutMillis)))
 	}
+	if r.Any {
+		opts = append(opts, client.AnyItem())
+	}
 	if r.Shared {
 		opts = append(opts, client.Shared())
 	}
@@ -310,8 +313,15 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 		return zero, d.elect(ctx, r)
 	case "lead":
 		return zero, d.lead(ctx, r)
+	case "set_pool":
+		return zero, d.client.SetPool(ctx, r.Name,
+			client.PoolConfig{Count: r.Count, Items: r.Names, Settle: millis(r.SettleMillis)})
+	case "delete_pool":
+		return zero, d.client.DeletePool(ctx, r.Name)
+	case "shards":
+		return zero, d.shards(ctx, r)
 	case "finish":
-		finish, _ := d.finishers.Load(r.TargetID)
+		finish, _ := d.finishers.Load(finishKey{r.TargetID, r.Token})
 		if finish, ok := finish.(func(clients.Request)); ok {
 			finish(r)
 			return zero, nil
@@ -424,21 +434,47 @@ func cpuTime() time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
+// A finishKey identifies a running function. The token is 0 unless it is that of a shard.
+type finishKey struct {
+	id    int
+	token uint64
+}
+
+func (d *goDriver) shards(ctx context.Context, r clients.Request) error {
+	return d.client.RunShards(ctx, r.Name, func(ctx context.Context, l *client.Lock) error {
+		r := r
+		r.Token = l.Token()
+		event := clients.Response{Event: "stopping", Token: l.Token(), Item: l.Item(), PoolCount: l.PoolCount()}
+		entered := event
+		entered.Event = "entered"
+		finished := d.expectFinish(r, entered)
+		defer context.AfterFunc(ctx, func() { write(r, event, nil) })()
+		return finished()
+	}, client.Value([]byte(r.Value)))
+}
+
 var errWorkFailed = errors.New("the work failed")
 
 // awaitFinish writes an event for r and then blocks until the finish operation for r. It returns
 // the error with which the function must end.
 func (d *goDriver) awaitFinish(r clients.Request, event clients.Response) error {
+	return d.expectFinish(r, event)()
+}
+
+// expectFinish is like awaitFinish, but returns a function that blocks.
+func (d *goDriver) expectFinish(r clients.Request, event clients.Response) (await func() error) {
 	finished := make(chan clients.Request, 1)
-	d.finishers.Store(r.ID, func(finish clients.Request) { finished <- finish })
+	d.finishers.Store(finishKey{r.ID, r.Token}, func(finish clients.Request) { finished <- finish })
 	write(r, event, nil)
-	switch finish := <-finished; {
-	case finish.Fail:
-		return errWorkFailed
-	case finish.Interrupt:
-		return context.Canceled
+	return func() error {
+		switch finish := <-finished; {
+		case finish.Fail:
+			return errWorkFailed
+		case finish.Interrupt:
+			return context.Canceled
+		}
+		return nil
 	}
-	return nil
 }
 
 func (d *goDriver) elect(ctx context.Context, r clients.Request) error {
@@ -552,6 +588,7 @@ func (d *goDriver) trackLock(r clients.Request, l *client.Lock) clients.Response
 	d.holds.Store(r.ID, l)
 	d.reportLoss(l.Context(), r)
 	resp := clients.Response{Token: l.Token(), Floor: l.Floor(), Slot: l.Slot()}
+	resp.Item, resp.PoolCount = l.Item(), l.PoolCount()
 	return withPrevious(resp, l.Previous(), l.PreviousResult())
 }
 
@@ -562,6 +599,7 @@ func (d *goDriver) trackLease(r clients.Request, l *client.Lease, err error) (cl
 	d.holds.Store(r.ID, l)
 	d.reportLoss(l.Context(), r)
 	resp := clients.Response{Token: l.Token(), Floor: l.Floor(), Ref: l.Ref().String()}
+	resp.Item, resp.PoolCount = l.Item(), l.PoolCount()
 	return withPrevious(resp, l.Previous(), l.PreviousResult()), nil
 }
 

@@ -50,6 +50,9 @@ type Request struct {
 	ExpectEveryMillis int64  `json:"expect_every_ms,omitempty"`
 	AtMostMillis      int64  `json:"at_most_ms,omitempty"`
 
+	Any          bool  `json:"any,omitempty"`
+	SettleMillis int64 `json:"settle_ms,omitempty"`
+
 	By          string `json:"by,omitempty"`
 	Reason      string `json:"reason,omitempty"`
 	GraceMillis int64  `json:"grace_ms,omitempty"`
@@ -97,6 +100,9 @@ type Response struct {
 	Granted   int     `json:"granted,omitempty"`
 	Failed    int     `json:"failed,omitempty"`
 	CPUMicros float64 `json:"cpu_us,omitempty"`
+
+	Item      string `json:"item,omitempty"`
+	PoolCount int    `json:"pool_count,omitempty"`
 
 	PreviousOutcome  string  `json:"previous_outcome,omitempty"`
 	PreviousExitCode *uint32 `json:"previous_exit_code,omitempty"`
