@@ -36,6 +36,9 @@ var codeNames = [...]string{
 	PeriodOver:     "period over",
 	ClockAhead:     "clock ahead",
 	JobTableFull:   "job table full",
+	NoPool:         "no pool",
+	Move:           "move",
+	PoolFull:       "pool full",
 }
 
 // String returns a short description of the code.

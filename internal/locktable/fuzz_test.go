@@ -150,6 +150,7 @@ func commandSeeds() (seeds [][]byte) {
 	}
 	id, report := session.ID{'L'}, locktable.Header{Options: largestReport()}
 	return append(seeds,
+		locktable.Encode(&locktable.SetPool{Name: "p", Config: locktable.PoolConfig{Items: []string{"a", "b"}}}),
 		locktable.Encode(&locktable.Release{
 			Header: report, Session: ref, Seq: 30, Name: "a", Token: 1,
 		}),
@@ -278,6 +279,14 @@ func sampleState(t testing.TB) locktable.Changes {
 	job.send(failed, locktable.Granted).end(locktypes.Failed)
 	job.send(failed, locktable.Queued)
 	job.send(job.atLeast(true), locktable.Granted)
+	fx.apply(&locktable.SetPool{Name: "pool", Config: locktable.PoolConfig{Count: 2}})
+	inPool := func(mode locktable.Mode, o locktable.Options) uint64 {
+		return fx.apply(&locktable.Acquire{
+			Options: &o, Request: fx.request(s), Names: []string{"pool"}, Mode: mode, Wait: locktable.Forever,
+		}).Reply.Token
+	}
+	inPool(locktable.Exclusive, locktable.Options{Any: true})
+	inPool(locktable.Exclusive, locktable.Options{Member: inPool(locktable.Shared, locktable.Options{Join: true})})
 	d := fx.open()
 	req = fx.request(d)
 	fx.apply(&locktable.Acquire{

@@ -75,12 +75,15 @@ func appendPoolConfig(b []byte, c *PoolConfig) []byte {
 
 func readPoolConfig(c *session.Cursor) PoolConfig {
 	config := PoolConfig{Count: uint32(c.Uint(1<<32 - 1)), Settle: c.Duration()}
-	for range c.Uint(locktypes.MaxPoolItems) {
-		item := c.Bytes(maxFieldLen)
-		if c.Failed() {
-			break
+	n, start := c.Uint(locktypes.MaxPoolItems), *c
+	for i := uint64(0); i < n && !c.Failed(); i++ { // Check the length before allocating the list.
+		c.Bytes(maxFieldLen)
+	}
+	if n > 0 && !c.Failed() {
+		config.Items = make([]string, n)
+		for i := range config.Items {
+			config.Items[i] = string(start.Bytes(maxFieldLen))
 		}
-		config.Items = append(config.Items, string(item))
 	}
 	return config
 }

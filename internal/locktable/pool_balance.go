@@ -48,13 +48,26 @@ func (t *Table) servePools() {
 		p := t.pools.byID[t.pools.timers.first().index]
 		if !t.serveQueue(p) {
 			if next := t.balance(p); next > t.clock {
-				t.setPoolTimer(p, next)
+				t.setPoolTimer(p, min(next, t.overdueAt(p)))
 				t.removePoolIfUnused(p)
 			}
 		}
 		t.processFreed()
 	}
 }
+
+// overdueAt returns the future cluster time at which all moves of a pool are overdue, or Forever.
+// Without an entry at that time, the clock of an idle table would never show it.
+func (t *Table) overdueAt(p *pool) time.Duration {
+	if h := p.moving.last(); h != nil && !t.isOverdue(h.details().item) {
+		return h.details().item.overdueAt()
+	}
+	return Forever
+}
+
+func (g *itemGrant) overdueAt() time.Duration { return addSaturating(g.movedAt, locktypes.MoveTimeout) }
+
+func (t *Table) isOverdue(g *itemGrant) bool { return t.clock >= g.overdueAt() }
 
 // shares is the balanced distribution of a pool's items.
 type shares struct {
@@ -171,7 +184,7 @@ func (t *Table) movesBusyUntil(p *pool, limit int) time.Duration {
 			return 0
 		}
 		g := h.details().item
-		until, key = addSaturating(g.movedAt, locktypes.MoveTimeout), g.moveKey
+		until, key = g.overdueAt(), g.moveKey
 	}
 	return until
 }

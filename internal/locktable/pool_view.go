@@ -63,8 +63,6 @@ func (t *Table) poolStatus(p *pool) PoolStatus {
 	return s
 }
 
-func (t *Table) isOverdue(g *itemGrant) bool { return t.clock-g.movedAt >= locktypes.MoveTimeout }
-
 // Items iterates over the items of the named pool in the order of its definition, starting at the
 // given index.
 func (t *Table) Items(name string, first int) iter.Seq[Item] {

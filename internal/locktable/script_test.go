@@ -43,12 +43,13 @@ import (
 //	break X token=1 [by=me] [reason=text] [grace=30s] [now]
 //	end-broken X token=1 [term=1]
 //	slots X 5
+//	pool P [count=2] [items=a,b] [settle=1s] [delete]
 //	nominate S 5 X token=1 [T 2]
 //	ready T 3 target=2
 //
 // Any of them accepts for=NAME:SESSIONS:HOLDS:WAITS, which sets the account and its quotas. A quota
 // of 0 means unlimited. The options are outcome=failed, exit=3, message=text, lost, span=TEXT,
-// jobs=MASK, unix=MILLISECONDS and liveness=N.
+// jobs=MASK, unix=MILLISECONDS, liveness=N, any, join and member=TOKEN.
 //
 // The other lines control the test or print state:
 //
@@ -332,6 +333,7 @@ func (env *scriptEnv) options(a args) locktable.Options {
 		ExpectEvery: env.duration(a.pairs["every"], 0), Every: a.pairs["schedule"],
 		StartedAt: env.number(a.pairs["started"]), Attempts: uint32(env.number(a.pairs["attempts"])),
 		Completed: env.number(a.pairs["completed"]),
+		Any: a.has("any"), Join: a.has("join"), Member: env.number(a.pairs["member"]),
 		Period:    locktable.Period{Start: env.number(a.pairs["period-start"]), End: env.number(a.pairs["period-end"])},
 	}
 	for outcome := locktypes.Succeeded; outcome <= locktypes.Interrupted; outcome++ {
@@ -401,6 +403,11 @@ func (env *scriptEnv) parseCommand(a args) locktable.Command {
 		return &locktable.EndBroken{Term: env.termOf(a), Name: a.words[1], Token: env.number(a.pairs["token"])}
 	case "slots":
 		return &locktable.SetSlots{Name: a.words[1], Limit: uint32(env.number(a.words[2]))}
+	case "pool":
+		return &locktable.SetPool{Name: a.words[1], Delete: a.has("delete"), Config: locktable.PoolConfig{
+			Count: uint32(env.number(a.pairs["count"])), Settle: env.duration(a.pairs["settle"], 0),
+			Items: strings.FieldsFunc(a.pairs["items"], func(r rune) bool { return r == ',' }),
+		}}
 	case "forget":
 		return &locktable.ForgetJob{Name: a.words[1]}
 	case "take":

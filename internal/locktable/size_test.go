@@ -109,6 +109,17 @@ func TestSizeMatchesHeap(t *testing.T) {
 				fx.apply(&locktable.SetSlots{Name: "s" + name(i), Limit: 5})
 			}
 		}},
+		{"free items", 20_000, func(fx *fixture, n int) {
+			fx.apply(&locktable.SetPool{Name: "pool", Config: locktable.PoolConfig{Count: uint32(n)}})
+		}},
+		{"held items", 20_000, func(fx *fixture, n int) {
+			fx.apply(&locktable.SetPool{Name: "pool", Config: locktable.PoolConfig{Count: uint32(n)}})
+			fillWith(func(int, uint64) *locktable.Acquire {
+				return &locktable.Acquire{
+					Options: &locktable.Options{Any: true}, Names: []string{"pool"}, Mode: locktable.Exclusive,
+				}
+			})(fx, n)
+		}},
 		{"sessions", 20_000, func(fx *fixture, n int) {
 			for range n {
 				fx.open()

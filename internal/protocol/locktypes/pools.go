@@ -62,7 +62,7 @@ func (c *PoolConfig) Validate(pool string) error {
 	case c.Count > 0:
 		return validateItem(pool, c.Item(c.Size()-1))
 	}
-	size, seen := 0, make(map[string]bool, len(c.Items))
+	size, seen := 0, make(map[string]bool)
 	for _, item := range c.Items {
 		if err := validateItem(pool, item); err != nil {
 			return err
