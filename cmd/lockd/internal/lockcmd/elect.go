@@ -32,6 +32,11 @@ cluster is available, and a standby ignores SIGHUP. When the command exits,
 even with 0, lockd stops all its remaining processes before it resigns, unless
 --until-last is set.
 
+With --listen, /leader responds with 200 only while the command runs as the
+leader and is not being stopped, and otherwise with 503. Use it as the health
+check of a load balancer. /ready also succeeds on a standby that is in contact
+with the cluster.
+
 Without a command, lockd prints the token each time it is elected, and runs
 until it receives SIGINT or SIGTERM. It then has no process to stop after a
 loss, and may report the loss after a new leader has started, or with -q not at
@@ -39,13 +44,14 @@ all. To protect work, use a command.
 
 ` + limitHelp + `
 
-docs/worker.md explains the systemd unit and --check.
+docs/worker.md explains the systemd unit, --check and --listen.
 
 Examples:
 lockd elect scheduler -- ./scheduler            # run this on every host
 lockd elect scheduler --once -- ./scheduler     # exit after losing leadership
 lockd elect scheduler --check ./healthy.sh -- ./scheduler
 lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
+lockd elect scheduler --listen 0.0.0.0:7405 -- ./scheduler
 lockd leader scheduler                          # print the leader's value`
 
 // Elect returns the command "lockd elect".
@@ -60,6 +66,10 @@ func Elect(p *command.Program) *cli.Command {
 			&cli.BoolFlag{
 				Name:  "service",
 				Usage: "Run as a service: wait for the cluster, survive reloads, and report the role to systemd",
+			},
+			&cli.StringFlag{
+				Name:  "listen",
+				Usage: "Serve the HTTP checks /leader and /ready on `ADDRESS`; a bare port selects loopback",
 			},
 			&cli.DurationFlag{
 				Name:  "yield-after",
@@ -87,8 +97,14 @@ func runElect(ctx context.Context, c *runner) error {
 	}
 	req.isElection, req.yieldAfter = true, c.Flags.Duration("yield-after")
 	req.isService = c.Flags.Bool("service")
+	stopServing, err := c.serveRole(ctx)
+	if err != nil {
+		return err
+	}
+	defer stopServing()
 	return c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
+			c.role.session.Store(s)
 			var penalty checkPenalty
 			for {
 				c.check = nil

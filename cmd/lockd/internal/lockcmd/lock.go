@@ -198,6 +198,7 @@ func (c *runner) acquireAndRun(
 		return c.holdForProcess(req, l, sigs, stopRequests)
 	}
 	if len(req.argv) == 0 {
+		defer c.role.lead(leadership{hold: l, margin: req.stopTime})()
 		return c.holdUntilStopped(ctx, sigs, l, stopRequests)
 	}
 	return c.superviseCommand(req, l, sigs, stopRequests)
@@ -441,6 +442,7 @@ func (c *runner) superviseCommand(
 	ctx, endSpan := c.tracing.StartProcessSpan(l.Context(), "lockd.command", req.programName(), req.names)
 	env := withTraceState(ctx, c.commandEnv(ctx, req, l))
 	s.Check = c.newCheck(env)
+	defer c.role.lead(leadership{hold: l, margin: req.stopTime, isActive: s.IsActive})()
 	result, err := s.Run(req.path, req.argv, env)
 	c.terminating, c.check = s.Terminating(), s.Check
 	if err != nil {

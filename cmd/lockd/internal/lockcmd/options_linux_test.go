@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -77,6 +78,7 @@ func optionSpecs() map[string]optionSpec {
 		"stop-time":          {args: "--stop-time 40ms", scenario: (*pairCase).checkStopTime},
 		"once":               {args: "--once", scenario: (*pairCase).checkOnce},
 		"service":            {args: "--service", scenario: (*pairCase).checkService},
+		"listen":             {args: "--listen 0", scenario: (*pairCase).checkListen},
 		"yield-after":        {args: "--yield-after 200ms", scenario: (*pairCase).checkYield},
 		"at-most":            {args: "--at-most 1h", scenario: (*pairCase).checkAtMost},
 		"expect-every":       {args: "--expect-every 1h", scenario: (*pairCase).checkExpectEvery},
@@ -269,6 +271,13 @@ func (c *pairCase) checkOnce() {
 func (c *pairCase) checkService() {
 	r := c.start(c.newName(), pairScript)
 	r.waitForStderr(fmt.Sprintf("leading election %q with token %d", r.name, r.waitForGrant().Token))
+}
+
+// checkListen checks that the leader passes the check for load balancers.
+func (c *pairCase) checkListen() {
+	r := c.start(c.newName(), pairScript)
+	r.waitForGrant()
+	waitForSuccess(c.t, regexp.MustCompile(checksPattern).FindStringSubmatch(r.stderr.String())[1]+"/leader")
 }
 
 // checkYield checks that the leader yields to a candidate with a higher priority.

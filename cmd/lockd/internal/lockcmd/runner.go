@@ -41,6 +41,8 @@ type runner struct {
 	stopWaitReport func()
 	// service is set by withSession. It is nil without --service.
 	service *serviceStatus
+	// role is the state that --listen reports.
+	role role
 	// tracing is set by withSession.
 	tracing tracing
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -56,6 +57,7 @@ type Supervisor struct {
 	result        *Result       // nil while the command is running
 	leftovers     leftovers
 	forwarder     forwarder
+	isActive      atomic.Bool // see IsActive
 }
 
 // errUnconfirmed is the reason for stopping a command whose lock is about to expire.
@@ -106,6 +108,18 @@ func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
 // Terminating reports whether SIGTERM or SIGINT arrived while the command was running.
 func (s *Supervisor) Terminating() bool { return s.forwarder.terminating }
 
+// IsActive reports whether the command is running and has not been asked to stop. It becomes false
+// before the Supervisor sends or forwards SIGTERM. Unlike the other methods, it may be called
+// concurrently with Run.
+func (s *Supervisor) IsActive() bool { return s.isActive.Load() }
+
+// updateActive sets the result of IsActive. With WaitForDescendants, a daemon counts as the command.
+// SIGHUP and SIGQUIT do not count as a stop, because many programs keep running after them.
+func (s *Supervisor) updateActive() {
+	isRunning := s.result == nil || (s.WaitForDescendants && !s.finished())
+	s.isActive.Store(isRunning && s.stopCause == nil && !s.forwarder.terminating)
+}
+
 // watch supervises a running command until it has ended.
 func (s *Supervisor) watch(c *child) Result {
 	s.child = c
@@ -120,7 +134,9 @@ func (s *Supervisor) watch(c *child) Result {
 	checkFailure, stopCheck := s.startCheck()
 	defer stopCheck()
 	holdDone := s.Hold.Context().Done()
+	defer s.isActive.Store(false)
 	for {
+		s.updateActive()
 		select {
 		case e, ok := <-s.child.events:
 			if !ok || s.handleEvent(e) {
@@ -226,6 +242,7 @@ func (s *Supervisor) stop(cause error, detail string) {
 		return
 	}
 	s.stopCause = cause
+	s.updateActive()
 	if s.result == nil {
 		s.logf("%v; stopping the command%s", cause, detail)
 	}
