@@ -14,6 +14,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
@@ -27,13 +28,22 @@ func leaderCommand(p *command.Program) *cli.Command {
 value. Exits with 1 if there is no leader. With --follow, prints one line per
 change, and an empty line while there is no leader.
 
+In a Kubernetes pod, --endpoint-slice makes the leader the only endpoint of a
+Service without a selector. The leader's value must be IP or IP:port.
+docs/worker.md has the manifests.
+
 Examples:
 address=$(lockd leader scheduler) && curl "http://$address/"
 lockd leader scheduler -o json
-lockd leader scheduler --follow | while read -r to; do ./route.sh "$to"; done`,
+lockd leader scheduler --follow | while read -r to; do ./route.sh "$to"; done
+lockd leader scheduler --endpoint-slice scheduler`,
 		Flags: []cli.Flag{
 			staleFlag(),
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "Keep running and print every change"},
+			&cli.StringFlag{
+				Name:  "endpoint-slice",
+				Usage: "Write the leader's address to the EndpointSlice of the Kubernetes `SERVICE`; implies --follow",
+			},
 		},
 		Action: action(p, runLeader),
 	}
@@ -46,6 +56,9 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 	}
 	if err := c.CheckLockNames(args[0]); err != nil {
 		return err
+	}
+	if c.Flags.IsSet("endpoint-slice") {
+		return c.routeToLeader(ctx, args[0], c.Flags.String("endpoint-slice"))
 	}
 	if c.Flags.Bool("follow") {
 		return c.followLeader(ctx, args[0])
@@ -77,22 +90,28 @@ func (c *cmdContext) followLeader(ctx context.Context, name string) error {
 		if err := c.checkReachable(ctx, cl); err != nil {
 			return err
 		}
-		for l, err := range cl.Observe(ctx, name) {
-			if err != nil {
-				return err
-			}
-			line := []byte(cmp.Or(output.FormatValue(l.Value), output.Sanitize(l.Identity)))
-			if c.JSON {
-				if line, err = json.Marshal(newLeaderView(l)); err != nil {
-					return err
-				}
-			}
-			if _, err := fmt.Fprintf(c.Stdout, "%s\n", line); err != nil {
+		return c.printLeaders(ctx, cl, name, nil)
+	})
+}
+
+// printLeaders prints each leader, and signals changed unless it is nil.
+func (c *cmdContext) printLeaders(ctx context.Context, cl *client.Client, name string, changed chan<- struct{}) error {
+	for l, err := range cl.Observe(ctx, name) {
+		if err != nil {
+			return err
+		}
+		sleep.Wake(changed)
+		line := []byte(cmp.Or(output.FormatValue(l.Value), output.Sanitize(l.Identity)))
+		if c.JSON {
+			if line, err = json.Marshal(newLeaderView(l)); err != nil {
 				return err
 			}
 		}
-		return nil
-	})
+		if _, err := fmt.Fprintf(c.Stdout, "%s\n", line); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 type leaderView struct {

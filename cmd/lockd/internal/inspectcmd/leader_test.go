@@ -3,6 +3,7 @@
 package inspectcmd
 
 import (
+	"strings"
 	"syscall"
 	"testing"
 
@@ -51,5 +52,26 @@ func TestElectRunsCommandOnLeader(t *testing.T) {
 	_, stderr, code = clitest.Run(t, endpoint, "leader", "scheduler")
 	if code != exit.Failure || stderr != "lockd: election \"scheduler\" has no leader\n" {
 		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Failure, stderr)
+	}
+}
+
+func TestEndpointSliceRejectsWrongSetup(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	for _, test := range []struct {
+		flags, message string
+		code           int
+	}{
+		{"--endpoint-slice=shop/web", `invalid Service name "shop/web"`, exit.Usage},
+		{"--endpoint-slice=", "--endpoint-slice", exit.Usage},
+		{"--endpoint-slice=web --stale", "--stale cannot be used", exit.Usage},
+		{"--endpoint-slice=web --follow", "KUBERNETES_SERVICE_HOST is not set", exit.Failure},
+	} {
+		p := clitest.NewProcess(t, clitest.ClosedAddress(t), strings.Fields("leader a "+test.flags)...)
+		p.Env = append(p.Env, "KUBERNETES_SERVICE_HOST=")
+		if code := p.Start().ExitCode(); code != test.code || !strings.Contains(p.ErrBuf.String(), test.message) {
+			t.Errorf("%s: got exit code %d, stderr: %s; want %d and %q",
+				test.flags, code, p.ErrBuf.String(), test.code, test.message)
+		}
 	}
 }

@@ -26,6 +26,9 @@ const handshakeTimeout = 10 * time.Second
 var (
 	errNotFound = errors.New("not found")
 	errConflict = errors.New("conflict")
+
+	errNoCredentials = errors.New("the credentials for the Kubernetes API cannot be read")
+	errNoAddress     = errors.New("KUBERNETES_SERVICE_HOST is not set")
 )
 
 // An API is the Kubernetes API, as seen by a service account.
@@ -35,8 +38,13 @@ type API struct {
 }
 
 // InCluster returns the API of the pod of this process, with the token that the chart mounts.
-func InCluster() API {
-	api := API{Dir: "/var/run/secrets/lockd"}
+func InCluster() API { return newAPI("/var/run/secrets/lockd") }
+
+// InPod is like InCluster, but uses the token that Kubernetes mounts in a pod by default.
+func InPod() API { return newAPI("/var/run/secrets/kubernetes.io/serviceaccount") }
+
+func newAPI(dir string) API {
+	api := API{Dir: dir}
 	if host := os.Getenv("KUBERNETES_SERVICE_HOST"); host != "" {
 		api.Address = net.JoinHostPort(host, os.Getenv("KUBERNETES_SERVICE_PORT"))
 	}
@@ -53,13 +61,13 @@ type client struct {
 // the token.
 func (a API) withClient(f func(*client) error) error {
 	if a.Address == "" {
-		return errors.New("KUBERNETES_SERVICE_HOST is not set")
+		return errNoAddress
 	}
 	files := map[string]string{}
 	for _, name := range []string{"token", "ca.crt", "namespace"} {
 		text, err := os.ReadFile(filepath.Join(a.Dir, name))
 		if err != nil {
-			return fmt.Errorf("the credentials for the Kubernetes API cannot be read: %w", err)
+			return fmt.Errorf("%w: %w", errNoCredentials, err)
 		}
 		files[name] = strings.TrimSpace(string(text))
 	}
@@ -74,10 +82,11 @@ func (a API) withClient(f func(*client) error) error {
 type resource struct{ prefix, name string }
 
 var (
-	configMaps   = resource{"/api/v1", "configmaps"}
-	secrets      = resource{"/api/v1", "secrets"}
-	services     = resource{"/api/v1", "services"}
-	statefulSets = resource{"/apis/apps/v1", "statefulsets"}
+	configMaps     = resource{"/api/v1", "configmaps"}
+	endpointSlices = resource{"/apis/discovery.k8s.io/v1", "endpointslices"}
+	secrets        = resource{"/api/v1", "secrets"}
+	services       = resource{"/api/v1", "services"}
+	statefulSets   = resource{"/apis/apps/v1", "statefulsets"}
 )
 
 // An object has the fields of a ConfigMap, the status of a StatefulSet, and the metadata of any
@@ -97,6 +106,20 @@ type metadata struct {
 	Name      string    `json:"name"`
 	Namespace string    `json:"namespace,omitempty"`
 	Created   time.Time `json:"creationTimestamp,omitzero"`
+	// In a write, UID and Version are preconditions.
+	UID         string            `json:"uid,omitempty"`
+	Version     string            `json:"resourceVersion,omitempty"`
+	Labels      map[string]string `json:"labels,omitempty"`
+	Annotations map[string]string `json:"annotations,omitempty"`
+	Owners      []owner           `json:"ownerReferences,omitempty"`
+}
+
+// An owner is an object whose deletion also deletes its dependents.
+type owner struct {
+	APIVersion string `json:"apiVersion"`
+	Kind       string `json:"kind"`
+	Name       string `json:"name"`
+	UID        string `json:"uid"`
 }
 
 func (c *client) get(ctx context.Context, kind resource, name string) (o object, err error) {
@@ -159,5 +182,21 @@ func (c *client) send(ctx context.Context, method string, kind resource, target 
 		Message string `json:"message"`
 	}
 	_ = json.Unmarshal(text, &status) // the status code is sufficient
-	return nil, fmt.Errorf("%s: %s", response.Status, status.Message)
+	return nil, &statusError{code: response.StatusCode, text: response.Status + ": " + status.Message}
+}
+
+// A statusError is a failure that the API server has reported.
+type statusError struct {
+	code int
+	text string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+// isRejected reports whether the API server has rejected the credentials, the operation or the
+// object of a request.
+func isRejected(err error) bool {
+	e, ok := errors.AsType[*statusError](err)
+	return ok && (e.code == http.StatusUnauthorized || e.code == http.StatusForbidden ||
+		e.code == http.StatusUnprocessableEntity)
 }

@@ -15,4 +15,7 @@
 //
 // The pods write these objects with server-side apply. RBAC can restrict that request to one name,
 // unlike a POST, and a conflict between field managers makes the write atomic.
+//
+// The package also writes the EndpointSlice with which a Service follows the leader of an election.
+// See [Route].
 package kuberecord

@@ -84,7 +84,13 @@ func start(t *testing.T) (*fakeAPI, *kuberecord.Record) {
 func startAPI(t *testing.T) (*fakeAPI, kuberecord.API) {
 	t.Helper()
 	f := &fakeAPI{objects: newInstallation(), managers: map[string]string{}}
-	server := httptest.NewTLSServer(f)
+	return f, serveAPI(t, f)
+}
+
+// serveAPI serves handler, and returns its address and credentials.
+func serveAPI(t *testing.T, handler http.Handler) kuberecord.API {
+	t.Helper()
+	server := httptest.NewTLSServer(handler)
 	t.Cleanup(server.Close)
 	api := kuberecord.API{Address: server.Listener.Addr().String(), Dir: t.TempDir()}
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
@@ -93,7 +99,7 @@ func startAPI(t *testing.T) (*fakeAPI, kuberecord.API) {
 			t.Fatal(err)
 		}
 	}
-	return f, api
+	return api
 }
 
 func wantError(t *testing.T, operation string, err error, want string) {
