@@ -1,7 +1,9 @@
 package kubernetes_test
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httputil"
@@ -23,6 +25,13 @@ const (
 	apiLosesWriteResponses // a write takes effect, but its sender receives an error
 )
 
+// A patchRequest is a recorded request, which a test can send again.
+type patchRequest struct {
+	uri    string
+	header http.Header
+	body   string
+}
+
 // serveAPI forwards the requests of pods, with their own credentials, to the API server.
 func (k *kubelet) serveAPI() {
 	target, err := url.Parse(apiServer)
@@ -40,6 +49,12 @@ func (k *kubelet) serveAPI() {
 		if k.apiFault.Load() == apiIsDown {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
+		}
+		if r.Method == http.MethodPatch {
+			body, _ := io.ReadAll(r.Body) // the API server rejects a partial body
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			k.patches.Store(r.URL.Query().Get("fieldManager"),
+				&patchRequest{r.URL.RequestURI(), r.Header.Clone(), string(body)})
 		}
 		proxy.ServeHTTP(w, r)
 	})

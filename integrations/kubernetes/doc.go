@@ -6,4 +6,6 @@
 // namespace, and operates lockd with helm and kubectl. It simulates only the kubelet, cluster DNS
 // and the pods' route to the API server. Each pod is a real process with its own IP address and
 // root directory, configured only by its manifest. The scenarios require root and LOCKD_ROOT=1.
+//
+// TestServiceFollowsLeader runs the manifests of docs/worker.md in the same way.
 package kubernetes

@@ -46,6 +46,8 @@ type kubelet struct {
 	delayReadiness atomic.Bool
 	allowCrashes   atomic.Bool
 	apiFault       atomic.Int32
+	// patches maps each field manager to its latest *patchRequest from a pod to the API server.
+	patches sync.Map
 	// excludeTerminating makes monitorQuorum count a pod only until its deletion is requested.
 	excludeTerminating atomic.Bool
 

@@ -209,9 +209,21 @@ func (k *kubelet) supervise(ctx context.Context, p *pod, cmd *exec.Cmd, exited <
 	}
 }
 
-// probe runs an exec probe. A nil probe succeeds.
+// probe runs an exec or HTTP probe. A nil probe succeeds.
 func (k *kubelet) probe(ctx context.Context, p *pod, probe *core.Probe) error {
 	if probe == nil {
+		return nil
+	}
+	if get := probe.HTTPGet; get != nil {
+		url := fmt.Sprintf("http://%s:%d%s", k.lab.Addr(p.host), get.Port.IntValue(), get.Path)
+		response, err := newHTTPClient(k.lab.Dial(0), nil).Get(url)
+		if err != nil {
+			return err
+		}
+		_ = response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s: %s", url, response.Status)
+		}
 		return nil
 	}
 	// The default timeout of the command is too short for a busy machine.

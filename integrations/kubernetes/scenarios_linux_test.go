@@ -11,7 +11,8 @@ import (
 	"github.com/lockd/lockd/internal/test/prereq"
 )
 
-func TestScenarios(t *testing.T) {
+// prepareScenarios starts a control plane, and builds the images of its pods.
+func prepareScenarios(t *testing.T) (cp *controlPlane, images map[string]string) {
 	netlab.RequireRoot(t)
 	prereq.Programs(t, "etcd", "kube-apiserver", "kubectl", "helm", "bash", "script", "nsenter")
 	// Starting a process blocks one of the GOMAXPROCS threads. Add threads so that the simulated
@@ -19,13 +20,17 @@ func TestScenarios(t *testing.T) {
 	procs := runtime.GOMAXPROCS(runtime.NumCPU() + 8)
 	t.Cleanup(func() { runtime.GOMAXPROCS(procs) })
 	binDir := buildImage(t, "../..", "./cmd/lockd")
-	images := map[string]string{
+	images = map[string]string{
 		"lockd:" + buildinfo.Number: binDir, "lockd:next": binDir,
 		"registry.example.org/lockd:" + buildinfo.Number: binDir,
 		"scheduler:dev": buildImage(t, ".", "./testdata/scheduler"),
 	}
 	check.Run(t, "cp", binDir+"/lockd", images["scheduler:dev"])
-	cp := startControlPlane(t)
+	return startControlPlane(t), images
+}
+
+func TestScenarios(t *testing.T) {
+	cp, images := prepareScenarios(t)
 	for name, run := range map[string]func(*testing.T, *cluster){
 		"create-and-reinstall":  installAndReinstall,
 		"create-with-sync":      syncManifests,

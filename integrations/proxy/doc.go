@@ -1,3 +1,3 @@
 // Package proxy tests the HTTP port behind nginx, including the configuration in
-// docs/reverse-proxy.md.
+// docs/reverse-proxy.md, and the HAProxy configuration in docs/worker.md.
 package proxy
