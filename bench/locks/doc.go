@@ -19,6 +19,8 @@
 // The systems "zookeeper" and "zookeeper-tuned" support only the trial java, with Curator as the
 // client. It requires a JDK and Debian's libcurator-recipes-java, which includes the server.
 //
+// The trials shards1000 and shards10000 balance that many shards among members with 100 shards each.
+//
 // A "pair" in the results is one acquire followed by its release.
 //
 // A trial measures a group of metrics on a new cluster. A round runs every trial once per system,

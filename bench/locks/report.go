@@ -35,7 +35,7 @@ type row struct {
 // rows returns the rows of the table. The language and network trials take theirs from their
 // comparisons.
 func rows(s scale) []row {
-	all := basicRows(s)
+	all := slices.Concat(basicRows(s), shardRows())
 	for _, c := range slices.Concat(languageComparisons(), networkComparisons()) {
 		add := func(key, label string) {
 			if key != "" && !slices.ContainsFunc(all, func(r row) bool { return r.key == key }) {

@@ -68,7 +68,7 @@ var trials = []trial{
 }
 
 // optionalTrials run only if they are selected by name or needed for a comparison.
-var optionalTrials = slices.Concat(languageTrials, networkTrials, historyTrials)
+var optionalTrials = slices.Concat(languageTrials, networkTrials, historyTrials, shardTrials)
 
 func pairsTrial(clients int) trialFunc {
 	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
