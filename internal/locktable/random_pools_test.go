@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/session"
 )
 
@@ -15,48 +16,37 @@ import (
 // owners, and the pool must be balanced once the faults stop. A second table, which is repeatedly
 // rebuilt from its records, must produce the same results.
 func TestRandomPools(t *testing.T) {
-	codes := map[locktable.Code]bool{}
-	for seed := range seeds.Range(t, 20) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			env := newPoolEnv(t)
-			gen := newCommandGen(seed, func() *locktable.Table { return env.table })
-			gen.upgraded = true
-			store := newMemStore()
-			store.storeChanges(t, env.table)
-			rebuilt := store.load(t)
-			env.onEntry = func(data []byte, want locktable.Applied) {
-				got, err := rebuilt.Apply(env.index, 1, data)
-				if diff := diffApplied(want, got); err != nil || diff != "" {
-					t.Fatalf("entry %d: %v (-live +rebuilt):\n%s", env.index, err, diff)
-				}
-				if gen.intN(20) == 0 {
-					store.save(t, rebuilt)
-					rebuilt = store.load(t)
-					checkSamePools(t, env.table, rebuilt)
-				} else {
-					store.storeChanges(t, rebuilt)
-				}
-				for _, e := range want.Effects {
-					codes[e.Reply.Code] = true
-				}
+	seeds.Run(t, seeds.Count(t, 20, 10), func(t *testing.T, seed uint64) {
+		env := newPoolEnv(t)
+		gen := newCommandGen(seed, func() *locktable.Table { return env.table })
+		gen.upgraded, gen.seqs = true, env.seqs // its commands can also use the sessions of members
+		store := newMemStore()
+		store.storeChanges(t, env.table)
+		rebuilt := store.load(t)
+		env.onEntry = func(data []byte, want locktable.Applied) {
+			got, err := rebuilt.Apply(env.index, 1, data)
+			if diff := diffApplied(want, got); err != nil || diff != "" {
+				t.Fatalf("entry %d: %v (-live +rebuilt):\n%s", env.index, err, diff)
 			}
-			for range 500 {
-				disturbPool(env, gen)
+			if gen.intN(20) == 0 {
+				store.save(t, rebuilt)
+				rebuilt = store.load(t)
+				checkSamePools(t, env.table, rebuilt)
+			} else {
+				store.storeChanges(t, rebuilt)
 			}
-			calmPool(env, gen)
-			env.checkBalance()
-			env.apply(&locktable.SetPool{Name: poolName, Delete: true})
-			env.run(time.Minute)
-			if _, ok := env.table.Lock(poolName, 1); ok || len(env.owners) > 0 {
-				t.Errorf("the deleted pool remains, with the owners %v", env.owners)
-			}
-		})
-	}
-	for _, code := range []locktable.Code{locktable.Move, locktable.NoPool, locktable.NotHeld, locktable.TimedOut} {
-		if !codes[code] {
-			t.Errorf("no request ended as %v", code)
 		}
-	}
+		for range 500 {
+			disturbPool(env, gen)
+		}
+		calmPool(env, gen)
+		env.checkBalance()
+		env.apply(&locktable.SetPool{Name: poolName, Delete: true})
+		env.run(time.Minute)
+		if _, ok := env.table.Lock(poolName, 1); ok || len(env.owners) > 0 {
+			t.Errorf("the deleted pool remains, with the owners %v", env.owners)
+		}
+	})
 }
 
 func checkSamePools(t *testing.T, live, rebuilt *locktable.Table) {

@@ -333,8 +333,8 @@ func (env *scriptEnv) options(a args) locktable.Options {
 		ExpectEvery: env.duration(a.pairs["every"], 0), Every: a.pairs["schedule"],
 		StartedAt: env.number(a.pairs["started"]), Attempts: uint32(env.number(a.pairs["attempts"])),
 		Completed: env.number(a.pairs["completed"]),
-		Any: a.has("any"), Join: a.has("join"), Member: env.number(a.pairs["member"]),
-		Period:    locktable.Period{Start: env.number(a.pairs["period-start"]), End: env.number(a.pairs["period-end"])},
+		Any:       a.has("any"), Join: a.has("join"), Member: env.number(a.pairs["member"]),
+		Period: locktable.Period{Start: env.number(a.pairs["period-start"]), End: env.number(a.pairs["period-end"])},
 	}
 	for outcome := locktypes.Succeeded; outcome <= locktypes.Interrupted; outcome++ {
 		if outcome.String() == a.pairs["outcome"] {

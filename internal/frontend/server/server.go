@@ -78,7 +78,7 @@ func New(opts Options) (*Server, error) {
 	s.commands = command.NewPipeline(command.Options{
 		Router: s.router, Replica: s.replica, Requests: s.requests, Meter: s.meter, Workers: s.workers, Tracer: tracer,
 		JobPrefixes: opts.JobPrefixes, MaxPendingBytes: opts.Limits.PendingBytes,
-		CheckGrowth: opts.CheckGrowth, Delayed: opts.Events.Delayed,
+		CheckGrowth: opts.CheckGrowth, Delayed: opts.Events.Delayed, IncompatibleMembers: opts.IncompatibleMembers,
 	})
 	s.peers = link.NewPeers(s.keepAlives, s.commands, s.meter)
 	s.history = lockhistory.New(lockhistory.Options{

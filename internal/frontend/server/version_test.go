@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -39,5 +40,27 @@ func TestOutdatedStateServesOnlyStatus(t *testing.T) {
 		c = cluster.connect(0)
 		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MinVersion}))
 		c.call(c.newAcquire(c.openSession(1), 1, 0, "a"), wire.Granted)
+	})
+}
+
+// A new cluster reaches the newest version a moment after its start, so its first commands must be
+// retried. The rejection is final only while a member runs an older build.
+func TestNewerCommandAwaitsVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var incompatible atomic.Pointer[[]string]
+		cluster := newTestClusterAt(t, locktable.MinVersion, 1, func(o *server.Options) {
+			o.IncompatibleMembers = func() []string { return *incompatible.Load() }
+		})
+		c := cluster.connect(0)
+		request := &wire.SetPool{ID: c.nextID(), Name: "p", Config: locktable.PoolConfig{Count: 1}}
+		for want, members := range map[wire.Code][]string{wire.Overloaded: nil, wire.Unsupported: {"n3"}} {
+			incompatible.Store(&members)
+			c.send(request)
+			if f := c.expectFailure(); f.Code != want || !f.NoEffect {
+				t.Errorf("with the incompatible members %v: got %+v, want %v", members, f, want)
+			}
+		}
+		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionPools}))
+		c.call(request, wire.OK)
 	})
 }

@@ -39,6 +39,8 @@ type Options struct {
 	MaxPendingBytes int // limit on the total size of the commands in flight
 	// CheckGrowth optionally returns an error to reject an encoded command that can grow the state.
 	CheckGrowth func(command []byte) error
+	// IncompatibleMembers optionally lists the members that run a build without the next version.
+	IncompatibleMembers func() []string
 	// Delayed is optionally called with the time for which an overload has delayed an acquisition.
 	Delayed func(time.Duration)
 }
@@ -95,10 +97,20 @@ func (p *Pipeline) Admit(ctx context.Context, cmd *Command, tableCmd locktable.C
 		res = request.Reject(wire.Invalid, 0, err.Error())
 	}
 	if required := locktable.RequiredVersion(tableCmd); res == nil && required > version {
-		res = request.Reject(wire.Unsupported, 0,
-			fmt.Sprintf("the request requires cluster version %d; finish the upgrade of all nodes", required))
+		res = p.rejectVersion(required)
 	}
 	return res
+}
+
+// rejectVersion returns the rejection of a command that requires a newer cluster version. It is final
+// only if a member runs an older build. Otherwise the leader is about to raise the version, as it
+// does in every new cluster.
+func (p *Pipeline) rejectVersion(required uint64) *request.Result {
+	text := fmt.Sprintf("the request requires cluster version %d", required)
+	if p.opts.IncompatibleMembers == nil || len(p.opts.IncompatibleMembers()) > 0 {
+		return request.Reject(wire.Unsupported, 0, text+"; finish the upgrade of all nodes")
+	}
+	return request.Overloaded(text + ", which starts once all nodes have responded to the leader")
 }
 
 // startSpan starts the span of a command, and makes it the parent of the leader's spans.

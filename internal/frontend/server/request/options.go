@@ -73,14 +73,10 @@ func SetOptions(
 // setPeriod selects the period of a request with a schedule. It does not compare the period with the
 // node's clock, because only the lock table can tell a late request from the retry of a granted one.
 func setPeriod(o *locktable.Options, version uint64) *Result {
-	if version < locktable.VersionPeriods {
-		if o.Every != "" || o.Attempts != 0 || o.Completed != 0 {
-			return Reject(wire.Unsupported, 0, fmt.Sprintf(
-				"a schedule requires cluster version %d; finish the upgrade of all nodes", locktable.VersionPeriods))
-		}
-		o.StartedAt = 0
-	}
 	if o.Every == "" {
+		if version < locktable.VersionPeriods {
+			o.StartedAt = 0
+		}
 		return nil
 	}
 	parsed, err := schedule.Parse(o.Every)
