@@ -93,6 +93,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{"Wait timeout, unless unlimited", locktable.MaxWait, wire.Code(locktable.Invalid)},
 			{"Schedule length in bytes", locktypes.MaxScheduleLen, wire.Code(locktable.Invalid)},
 			{"Limit on a job's attempts", locktypes.MaxAttempts, wire.Code(locktable.Invalid)},
+			{"Items per pool", locktypes.MaxPoolItems, wire.Code(locktable.Invalid)},
+			{"Bytes in the item names of a pool", locktypes.MaxPoolListSize, wire.Code(locktable.Invalid)},
 			{"Tokens per check", wire.MaxTokens, wire.Malformed},
 			{"Outcomes that a client reports at exit", wire.MaxFinalReleases, wire.Malformed},
 		}))
@@ -105,6 +107,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 			},
 			{"Waiting requests per session", locktable.MaxSessionWaits, wire.Code(locktable.TooManyWaits)},
 			{"Waiters per lock", locktable.MaxWaiters, wire.Code(locktable.TooManyWaiters)},
+			{"Members per pool", locktypes.MaxPoolMembers, wire.PoolFull},
 			{"Jobs with a schedule or an interval", locktypes.MaxJobs, wire.JobTableFull},
 			{"Jobs that only a prefix selects", locktypes.MaxPrefixJobs, "The job is not monitored"},
 			{"Locks that remember a period without a schedule", locktypes.MaxJobs, wire.JobTableFull},

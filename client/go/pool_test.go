@@ -130,7 +130,7 @@ func (f *fleet) join(host string) (stop func() error) {
 				return errors.New("faulty")
 			}
 			<-ctx.Done()
-			time.Sleep(50 * time.Millisecond)
+			<-time.After(50 * time.Millisecond) // the work takes a while to stop
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			delete(f.owners, l.Item())

@@ -69,7 +69,8 @@ func itemLeasedToLostSession(fx *fixture) {
 	fx.awaitLock("witness", 0, 0)
 	d.proxy.reset(passAll)
 	grant := d.wantSuccess(request)
-	checkEqual(fx, "item and count", fmt.Sprint(grant.Item, "/", grant.PoolCount), "0/2")
+	checkEqual(fx, "count", grant.PoolCount, 2)
+	checkEqual(fx, "token", fx.holder("p/"+grant.Item).Token, grant.Token) // the client may have replaced the lease
 	d.release(grant)
 	checkEqual(fx, "holders", fx.info("p/0").Held+fx.info("p/1").Held, 0)
 }
