@@ -35,7 +35,7 @@ func TestPython(t *testing.T) {
 		"examples", "exit", "small", "async", "blocking", "short_leases", "faults", "settings",
 		"imports", "identity", "min_hold", "handover", "operator", "arguments", "run_once", "guard",
 		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload", "shutdown",
-		"lead", "hangs", "refused", "time_limit", "standby", "deadline", "own_lock", "every",
+		"lead", "hangs", "refused", "time_limit", "standby", "deadline", "own_lock", "every", "pools",
 	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()

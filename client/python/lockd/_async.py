@@ -9,7 +9,7 @@ import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from . import _telemetry, wire
+from . import _pools, _telemetry, wire
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
 from ._body import Body, announce_interrupted_wait, callback_context, postponing_deadlines
@@ -25,6 +25,7 @@ from ._nesting import campaigning
 from ._options import CampaignOptions, LockOptions, build_request, campaign_options, check_campaign_options
 from ._request import lease_nanoseconds
 from ._result import Outcome
+from ._shards import Member
 from ._tasks import YieldOnError
 from ._threads import Future, stop_task_if_exiting
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
@@ -416,6 +417,40 @@ class AsyncClient(BaseClient):
             options = usual_options
             if lock._has_exceeded_limit():
                 options = campaign_options(value, 0, prepare, at_most, deadline)
+
+    async def set_pool(
+        self, name: str, *, count: int | None = None, items: Iterable[str] | None = None, settle: Duration | None = None
+    ) -> None:
+        """Create or replace a pool. See Client.set_pool."""
+        await _pools.set_pool(self._worker, name, count, items, settle).async_result()
+
+    async def delete_pool(self, name: str) -> None:
+        """Delete a pool, or raise NoPool. See Client.delete_pool."""
+        await _pools.delete_pool(self._worker, name).async_result()
+
+    async def run_shards(
+        self, pool: str, function: Callable[[AsyncLock], Awaitable[object]], *, value: str | bytes = b""
+    ) -> None:
+        """Join a pool, and await function in a new task for each shard. See Client.run_shards.
+
+        The task is canceled when its shard moves or is lost, or when this call is canceled.
+        """
+        if not callable(function):
+            raise wrong_type(f"run_shards requires an async function, not {type(function).__name__}")
+        member = Member(self._worker, pool, value)
+
+        async def run(shard: AsyncLock) -> None:
+            with member.working(shard) as is_claimed:
+                if is_claimed:
+                    async with shard:
+                        await function(shard)
+
+        try:
+            while grant := await member.next_shard().async_result():
+                run_in_current_loop(run, AsyncLock(member.worker, grant))
+        finally:
+            for done in member.leave():
+                await wait_for_future(done)
 
     async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

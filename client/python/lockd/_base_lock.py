@@ -35,7 +35,7 @@ class LostBeforeRelease(Lost, NotHeld):
 class BaseLock:
     """Base class for held locks. Its properties are thread-safe and never block."""
 
-    _runs_function = False  # whether this is a leadership of lead
+    _runs_function = False  # whether this is a leadership of lead, or a shard
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
         self._worker, self._grant = worker, grant
@@ -90,6 +90,19 @@ class BaseLock:
         """The lowest zero-based slot number that is held, or None if the lock has no slots."""
         slot = self._grant.outcome.slot
         return slot - 1 if slot else None
+
+    @property
+    def item(self) -> str:
+        """The item that a pool has granted, without the pool's name, or "" for any other hold."""
+        return self._grant.outcome.item
+
+    @property
+    def pool_count(self) -> int:
+        """The count of the pool that has granted the item, or 0 if its items are listed.
+
+        Use it to map keys to shards. All running shards of a pool have the same count.
+        """
+        return self._grant.outcome.pool_count
 
     @property
     def held(self) -> bool:

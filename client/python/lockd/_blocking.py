@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import builtins
 import contextlib
+import contextvars
+import functools
 import inspect
 import math
 import sys
+import threading
 import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from . import _green, _telemetry, _threads
+from . import _green, _pools, _telemetry, _threads
 from ._arguments import timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
@@ -25,6 +28,7 @@ from ._nesting import campaigning
 from ._options import CampaignOptions, LockOptions, build_request, campaign_options, check_campaign_options
 from ._request import lease_nanoseconds
 from ._result import Outcome
+from ._shards import Member
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
 from ._worker import pauses_until_threads_end
@@ -430,6 +434,64 @@ class Client(BaseClient):
             options = usual_options
             if lock._has_exceeded_limit():
                 options = campaign_options(value, 0, prepare, at_most, deadline)
+
+    def set_pool(
+        self, name: str, *, count: int | None = None, items: Iterable[str] | None = None, settle: Duration | None = None
+    ) -> None:
+        """Create or replace a pool. The call has no effect if the pool is unchanged.
+
+        A change never ends a hold. The owner of a removed shard is signaled to stop. After a change
+        of the count, all shards stop before any starts again.
+
+        Args:
+            name: The name of the pool. The client needs the permission to break that lock.
+            count: The number of items, which are named from "0". The maximum is 100,000.
+            items: Distinct item names, of at most 120 KiB in total, instead of a count.
+            settle: The time for which a new member gets only free items, before shards move to it.
+                Default: 10 seconds.
+        """
+        _pools.set_pool(self._worker, name, count, items, settle).result()
+
+    def delete_pool(self, name: str) -> None:
+        """Delete a pool, or raise NoPool.
+
+        Queued requests for the pool fail, and its members stop their shards. Other holders keep
+        their items until they release them.
+        """
+        _pools.delete_pool(self._worker, name).result()
+
+    def run_shards(self, pool: str, function: Callable[[Lock], object], *, value: str | bytes = b"") -> None:
+        """Join a pool, and call function in a new thread for each shard that this member owns.
+
+        The function must return promptly when its lock is no longer held, and should return when
+        Lock.breaking is set. A move is signaled with Yielded, and the next owner starts only after
+        the function has returned. If it returns by itself, the shard starts again after a short
+        delay. If it raises, the client logs the exception, and another member gets the shard.
+
+        The client joins again after a lost session or a broken membership. The call returns after a
+        shutdown, and raises NoPool if the pool does not exist or is deleted. Before it returns or
+        raises, even after Ctrl-C, it leaves the pool, signals all functions and waits for them.
+
+        The members are the holders of the lock with the pool's name, so holders lists them and
+        watch follows them. The client publishes value with its membership and with each shard.
+        """
+        if not callable(function) or inspect.iscoroutinefunction(function):
+            raise wrong_type("run_shards requires a function that is not async (for an async one, use AsyncClient)")
+        member = Member(self._worker, pool, value)
+
+        def run(shard: Lock) -> None:
+            with member.working(shard) as is_claimed:
+                if is_claimed:
+                    with shard:
+                        function(shard)
+
+        try:
+            while grant := member.next_shard().result():
+                work = functools.partial(contextvars.copy_context().run, run, Lock(member.worker, grant))
+                threading.Thread(target=work, name="lockd shard", daemon=True).start()
+        finally:
+            for done in member.leave():
+                _threads.wait(done)
 
     def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

@@ -359,7 +359,7 @@ class Engine:
         if not request.lease_ttl:
             return grant
         # A repeated grant has no slot number if its hold has ended in the meantime.
-        may_have_ended = request.mode == wire.SLOT and not grant.outcome.slot
+        may_have_ended = (request.mode == wire.SLOT and not grant.outcome.slot) or request.lacks_item(grant.outcome)
         return await self._init_lease(grant, request.lease_ttl, may_have_ended)
 
     async def _find_holders(self, wait: _telemetry.Wait, name: str, queued: asyncio.Event) -> None:

@@ -36,6 +36,14 @@ def validity_period(ttl: int) -> int:
     return ttl // 100 * 99 - safety_margin(ttl)
 
 
+class Move(Error):
+    """The outcome of a member's request if the work under the shard with this token must stop."""
+
+    def __init__(self, token: int) -> None:
+        super().__init__(token)
+        self.token = token
+
+
 def check_outcome(name: str, reply: Reply) -> Outcome:
     """Return the outcome of a Reply, or raise the error that it stands for."""
     if error := outcome_error(name, reply.outcome):
@@ -46,6 +54,8 @@ def check_outcome(name: str, reply: Reply) -> Outcome:
 def outcome_error(name: str, outcome: Outcome) -> Error | None:
     if outcome.code in _SUCCESS_CODES:
         return None
+    if outcome.code == wire.MOVE:
+        return Move(outcome.token)
     if outcome.code == wire.EMBARGO:
         return Unavailable(f"{name}: {describe(outcome.code)}")
     error = error_for_code(outcome.code, f"{name}: {describe(outcome.code)}")

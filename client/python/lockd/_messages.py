@@ -15,7 +15,7 @@ M = TypeVar("M", bound="tuple[Any, ...]")
 
 
 def decode(message: type[M], fields: Sequence[Any]) -> M:
-    """Return a message. Extra fields are ignored, and a missing field raises TypeError."""
+    """Return a message. Extra fields are ignored. A missing required field raises TypeError."""
     named: Any = message
     return message(*fields[: len(named._fields)])
 
@@ -119,6 +119,8 @@ class Outcome(NamedTuple):
     holder: str
     previous_result: Sequence[Any]
     blocked_by: list[Fields] | None
+    item: str = ""
+    pool_count: int = 0
 
     @property
     def previous(self) -> HoldEnd:
@@ -144,7 +146,7 @@ def decode_reply(fields: Fields) -> Reply:
     """Like decode, but faster."""
     request_id, log_index, clock, outcome = fields[:4]
     if len(outcome) < _OUTCOME_SIZE:
-        raise TypeError("the outcome has too few fields")
+        return Reply(request_id, log_index, clock, decode(Outcome, outcome))  # it applies the defaults
     return tuple.__new__(Reply, (request_id, log_index, clock, tuple.__new__(Outcome, outcome[:_OUTCOME_SIZE])))
 
 
@@ -223,6 +225,8 @@ class Holder(NamedTuple):
     is_key: bool
     restored: bool
     result: Sequence[Any]
+    worked: int = 0
+    shards: int = 0
 
 
 class Waiter(NamedTuple):

@@ -19,6 +19,7 @@ _BASIC_OPTIONS = {"wait", "timeout", "deadline", "background_release"}  # most r
 _JOB_OPTIONS = {"at_most", "retry_failed", "expect_every", "every", "attempts"}
 _NOT_WITH_EVERY = "at_least", "retry_failed", "expect_every", "shared", "slots", "reentrant"
 _NOT_FOR_LEASES = "at_least", "at_most", "background_release", "reentrant", "retry_failed"
+_NOT_FOR_POOLS = "shared", "slots", "reentrant", "at_least", "retry_failed", "expect_every", "every", "prepare"
 _MAX_INTERVAL = 366 * 86400 * wire.SECOND
 _MAX_ATTEMPTS = 1000
 
@@ -60,6 +61,13 @@ class LockOptions(TypedDict, total=False):
     """Use the lock as a semaphore with this number of slots."""
     count: int
     """Number of slots to acquire. Requires slots. Default: 1."""
+    any_item: bool
+    """Treat the name as that of a pool, and acquire any free item of it. See Lock.item.
+
+    The result is an exclusive hold of the lock POOL/ITEM. The request raises NoPool if the pool
+    does not exist, or is deleted during the wait. The option requires one name. It excludes shared,
+    slots, reentrant, at_least, retry_failed, expect_every, every and prepare.
+    """
     priority: int
     """Queue priority, from 0 to 100. Higher priorities are granted first."""
     delay: Duration
@@ -155,6 +163,8 @@ def build_request(
 
 def _apply_other_options(request: Request, options: LockOptions) -> None:
     _check_option_names(options)
+    if _arguments.flag("any_item", options.get("any_item")):
+        _apply_any_item(request, options)
     shared = _arguments.flag("shared", options.get("shared"), "to limit the number of holders, use slots")
     reentrant = _arguments.flag("reentrant", options.get("reentrant"))
     min_hold, parent = min_hold_nanoseconds(options.get("at_least")), options.get("parent")
@@ -181,6 +191,15 @@ def _apply_other_options(request: Request, options: LockOptions) -> None:
     request.priority = _arguments.integer("priority", options.get("priority", 0), 0, _MAX_PRIORITY)
     if not _JOB_OPTIONS.isdisjoint(options):
         _apply_job_options(request, options)
+
+
+def _apply_any_item(request: Request, options: LockOptions) -> None:
+    if option := next(filter(options.get, _NOT_FOR_POOLS), None):
+        raise invalid(f"any_item and {option} are mutually exclusive")
+    if len(request.names) > 1:
+        raise invalid("any_item requires the name of one pool")
+    request.for_pool = True
+    request.options += (wire.required_option(wire.OPTION_ANY, 1),)
 
 
 def _apply_job_options(request: Request, options: LockOptions) -> None:

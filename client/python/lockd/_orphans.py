@@ -31,7 +31,8 @@ async def release_orphans(transport: Transport, session: Ref, request: Request, 
         lease = request.lease if request.lease_ttl else retained_lease(session, token)
         # A node with access rules returns a fingerprint instead of the lease ID.
         if holder.lease in (lease, _fingerprint(lease)) and (request.lease_ttl or token > last_received):
-            await transport.request(Call(wire.RELEASE_LEASE, [name, lease, token].copy))
+            held = holder.names[0] if request.for_pool and holder.names else name
+            await transport.request(Call(wire.RELEASE_LEASE, [held, lease, token].copy))
 
 
 def _fingerprint(secret: bytes) -> bytes:

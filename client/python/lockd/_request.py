@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from . import wire
 from ._durations import Duration
 from ._grant import Grant, earliest_due
+from ._messages import Outcome
 from ._nesting import Origin
 from ._run import Run
 from .errors import invalid
@@ -84,7 +85,8 @@ class Request:
     run: Run | None = None  # set if it has a schedule
     at_most: int = 0
     standby: bool = False  # whether this is a run_once call that may wait
-    candidate: bool = False  # whether the request campaigns in an election
+    candidate: bool = False  # whether the request campaigns in an election, or is that of a member
+    for_pool: bool = False  # whether the name is that of a pool
     background_release: bool = False
     # The parent and its enclosing holds, innermost first.
     ancestors: tuple[Grant, ...] = ()
@@ -113,7 +115,11 @@ class Request:
         """
         may_reenter = self.reentrant and any(set(grant.names) & set(self.names) for grant in self.ancestors)
         is_plain = self.mode == wire.EXCLUSIVE and self.wait in (0, wire.FOREVER) and not self.priority
-        return is_plain and not (self.lease_ttl or self.min_hold or self.run or may_reenter)
+        return is_plain and not (self.lease_ttl or self.min_hold or self.run or self.for_pool or may_reenter)
+
+    def lacks_item(self, grant: Outcome) -> bool:
+        """Return whether a pool has repeated the grant of an item whose hold has since ended."""
+        return self.for_pool and self.mode == wire.EXCLUSIVE and not grant.item
 
     def fields(self) -> Fields:
         """Return the wire fields, with the wait time reduced by the time since the call."""

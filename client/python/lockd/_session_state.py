@@ -251,10 +251,13 @@ class SessionState:
         self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
 
     def _accept_grant(self, request: Request, outcome: Outcome, sent: int) -> Grant:
+        names = (f"{request.names[0]}/{outcome.item}",) if outcome.item else request.names
         if request.lease_ttl:
-            grant = lease_grant(request.names, outcome, request.lease, sent, request.lease_ttl)
+            grant = lease_grant(names, outcome, request.lease, sent, request.lease_ttl)
         else:
-            grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
+            grant = Grant(names, outcome, self.deadline, request.owner, wire.NO_ID)
+            if request.lacks_item(outcome):
+                grant.end(Lost("the hold ended before its grant arrived"))
         grant.mode, grant.count, grant.has_lock_delay = request.mode, request.count, request.delay > 0
         grant.own_due, grant.limited_by, grant.value = request.own_due, request.limited_by, request.value
         grant.run = request.run

@@ -236,12 +236,12 @@ def _trace_wait(request: Request) -> Iterator[None]:
 
 def start_hold(grant: Grant) -> None:
     """Start the span of a hold. Its parent is the caller's span, or else the span of the wait."""
-    # A session hold follows a call of trace_wait, which has already checked the providers.
-    if (grant.lease == wire.NO_ID and not _origin.get()) or not _is_enabled():
+    # A session hold other than a shard follows trace_wait, which has already checked the providers.
+    if (grant.lease == wire.NO_ID and not _origin.get() and not grant.outcome.item) or not _is_enabled():
         return
     _register_flush()
     start_time, started_at, wait = time.time_ns(), _clock.monotonic(), current_wait()
-    attributes = {**(wait.attributes if wait else _name_attributes(grant.names)), "lockd.token": grant.token}
+    attributes = {**(wait.attributes if wait else {}), **_name_attributes(grant.names), "lockd.token": grant.token}
     unrecorded = _threads.new_lock()
 
     def start(parent: context.Context) -> None:

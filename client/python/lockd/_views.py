@@ -103,6 +103,7 @@ class Holder:
         ended: The end reason, if only the lock-delay remains. Only get() lists such holds.
         retained: The end reason, if only the minimum hold time remains.
         result: The result of the work under a retained hold.
+        shards: The number of shards that a pool's member keeps, without those that are moving.
     """
 
     token: int
@@ -122,6 +123,7 @@ class Holder:
     ended: EndReason | None = field(default=None, compare=False)
     retained: EndReason | None = field(default=None, compare=False)
     result: Result | None = field(default=None, compare=False)
+    shards: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True)
@@ -260,6 +262,7 @@ def _read_holder(holder: _messages.Holder, clock: int, liveness: bool) -> Holder
         ended=enum_name(END_REASONS, holder.end_reason) if holder.end_reason else None,
         retained=enum_name(END_REASONS, holder.retained) if holder.retained else None,
         result=read_result(holder.result, holder.retained) if holder.retained else None,
+        shards=holder.shards,
     )
 
 

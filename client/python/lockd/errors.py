@@ -30,11 +30,14 @@ _OUTCOMES = {
     31: "the period has ended without a success, or this host's clock is behind",
     32: "the period has not begun, so this host's clock is ahead of the node's",
     33: "the cluster's job table is full",
+    34: "no such pool",
+    35: "the shard is moving",
+    36: "the pool has the maximum number of members",
 }
 _CODES_OF_KINDS: dict[ErrorKind, tuple[int, ...]] = {
     "busy": (5, 6, 7, 22, 27, 28, 29, 30, 31, 32, 33),
     "lost": (8, 9, 12, 23),
-    "invalid": (10, 11, 15, 100, 101, 102, 103, 105, 106),
+    "invalid": (10, 11, 15, 34, 36, 100, 101, 102, 103, 105, 106),
 }
 _KINDS = {code: kind for kind, codes in _CODES_OF_KINDS.items() for code in codes}
 
@@ -84,9 +87,9 @@ class Broken(Lost):
 
 
 class Yielded(Lost):
-    """The leader must stop, because a candidate with a higher priority is waiting.
+    """A leader must stop for a candidate with a higher priority, or a shard must stop for a move.
 
-    The candidate is elected only after the leader has released the lock.
+    The successor starts only after the holder has released the lock.
     """
 
 
@@ -156,6 +159,10 @@ class InvalidType(Invalid, TypeError):
     """An argument has the wrong type, or an option is unknown."""
 
 
+class NoPool(Invalid):
+    """The pool does not exist, or has been deleted."""
+
+
 class Unsupported(Rejected):
     """The node or the cluster does not support the request."""
 
@@ -175,7 +182,8 @@ _CODES: dict[type[Rejected], tuple[int, ...]] = {
     NotHeld: (8, 9),
     WrongKind: (11,),
     Deadlock: (10, 22),
-    Invalid: (15, 100, 102),
+    Invalid: (15, 36, 100, 102),
+    NoPool: (34,),
     Unsupported: (101,),
     Unauthenticated: (105,),
     Forbidden: (106,),

@@ -24,6 +24,7 @@ ERRORS = {
     lockd.NotAcquired: "not-acquired",
     lockd.WrongKind: "wrong-kind",
     lockd.Invalid: "invalid",
+    lockd.NoPool: "no-pool",
     lockd.NotHeld: "not-held",
     lockd.Lost: "lost",
     lockd.TimeLimit: "time-limit",
@@ -151,8 +152,8 @@ class Driver:
         self.tasks: dict[int, asyncio.Task[Line | None]] = {}
         self.locks: dict[int, lockd.AsyncLock] = {}
         self.refs: dict[int, str] = {}
-        # Receive the finish requests for the functions of "with", "lead" and "lock" requests.
-        self.finished: dict[int, asyncio.Queue[Line]] = {}
+        # Receive the finish requests for functions, by request ID and the token of a shard.
+        self.finished: dict[tuple[int, int | None], asyncio.Queue[Line]] = {}
         self.stopping = False  # set at the end of the input
         self.campaigns: list[object] = []  # referenced here because a collected campaign resigns
 
@@ -164,6 +165,8 @@ class Driver:
                 options[key] = request[key + "_ms"] / 1000
         if request.get("prepare"):
             options["prepare"] = lambda: self.run_until_finished(request, event="nominated")
+        if request.get("any"):
+            options["any_item"] = True
         if request.get("background"):
             options["background_release"] = True
         if "parent" in request:
@@ -171,7 +174,7 @@ class Driver:
         return cast(lockd.LockOptions, options)
 
     async def run_until_finished(self, request: Line, **event: object) -> None:
-        finished = self.finished[request["id"]] = asyncio.Queue()
+        finished = self.finished[request["id"], request.get("token")] = asyncio.Queue()
         write(request, **event)
         if request.get("nested"):
             await self.client.lock(request["name"], **self.options(request))
@@ -182,7 +185,7 @@ class Driver:
             try:
                 finish = await finished.get()
             except asyncio.CancelledError:
-                if self.stopping or request["op"] not in ("with", "elect"):
+                if self.stopping or request["op"] not in ("with", "elect", "shards"):
                     raise
         if finish.get("interrupt"):
             raise asyncio.CancelledError
@@ -212,7 +215,7 @@ class Driver:
                 request, event="lost", error=ERRORS[type(lost)], message=str(lost), **describe_break(lost)
             )
         )
-        return pick(lock, "token", "floor", "previous", "slot", "ref") | {
+        return pick(lock, "token", "floor", "previous", "slot", "ref", "item", "pool_count") | {
             "previous_outcome": lock.previous_result.outcome,
             "previous_exit_code": lock.previous_result.exit_code,
         }
@@ -253,6 +256,23 @@ class Driver:
             await self.run_until_finished(request, event="entered", token=leadership.token)
 
         await self.client.lead(request["name"], work, **cast(Any, self.options(request)))
+
+    async def set_pool(self, request: Line) -> None:
+        settle = request["settle_ms"] / 1000 if "settle_ms" in request else None
+        await self.client.set_pool(
+            request["name"], count=request.get("count"), items=request.get("names"), settle=settle
+        )
+
+    async def delete_pool(self, request: Line) -> None:
+        await self.client.delete_pool(request["name"])
+
+    async def shards(self, request: Line) -> None:
+        async def work(shard: lockd.AsyncLock) -> None:
+            fields = pick(shard, "token", "item", "pool_count")
+            shard.on_lost(lambda _: write(request, event="stopping", **fields))
+            await self.run_until_finished({**request, "token": shard.token}, event="entered", **fields)
+
+        await self.client.run_shards(request["name"], work, value=request.get("value", ""))
 
     async def lock(self, request: Line) -> Line:
         return self.track(request, await self.client.lock(*request["names"], **self.options(request)))
@@ -301,7 +321,7 @@ class Driver:
         self.locks[request["of"]].progress()
 
     async def finish(self, request: Line) -> None:
-        self.finished[request["of"]].put_nowait(request)
+        self.finished[request["of"], request.get("token")].put_nowait(request)
 
     async def campaign(self, request: Line) -> Line:
         leaderships = self.client.campaign(

@@ -158,6 +158,9 @@ class Client(Adapter):
     async def lead(self, name: str, function: Callable[..., object], **options: Any) -> None:
         await call(self.target.lead, name, blocking_callback(function), **options)
 
+    async def run_shards(self, pool: str, function: Callable[..., object], **options: Any) -> None:
+        await call(self.target.run_shards, pool, blocking_callback(function), **options)
+
     async def lease(self, *names: str, **options: Any) -> Any:
         return await call(self.target.lease, *names, **blocking_options(options))
 

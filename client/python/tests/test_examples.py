@@ -73,6 +73,22 @@ class ExamplesTest(ClientTest):
         self.output(process)
         self.assertIsNone(self.client.leader("scheduler"))
 
+    def test_shards_stop_at_a_signal(self) -> None:
+        self.client.set_pool("orders", count=2, settle="10ms")
+        for number in signal.SIGINT, signal.SIGTERM:
+            process = self.start_example("shards")
+            lines = sorted(self.read_line(process, "") for _ in range(2))
+            self.assertRegex(
+                "\n".join(lines), r"^working on shard 0 with token \d+\nworking on shard 1 with token \d+$"
+            )
+            process.send_signal(number)
+            self.output(process)
+            self.assertEqual([lock.name for lock in self.client.list("orders") if lock.held], [])
+
+    def test_readme_pool(self) -> None:
+        (program,) = (program for program in README_PROGRAMS if "set_pool" in program)
+        self.assertEqual(self.output(self.start_python("-c", program)), "training on gpu0\n")
+
     def test_watch(self) -> None:
         with self.client.lock("jobs/a"):
             process = self.start_example("watch")

@@ -64,6 +64,19 @@ class TelemetryTest(ClientTest):
         _outbox.spans.flush()
         recorder.spans.clear()
 
+    def test_hold_of_an_item_has_the_name_of_its_lock(self) -> None:
+        self.client.set_pool(self.name, count=1, settle="10ms")
+        locks = [self.client.lock(self.name, any_item=True)]
+        locks[0].release()
+
+        def work(shard: lockd.Lock) -> None:
+            locks.append(shard)
+            self.client.shutdown()
+
+        self.client.run_shards(self.name, work)
+        names = [(find_span("hold", lock.token).attributes or {})["lockd.lock.name"] for lock in locks]
+        self.assertEqual(names, [self.name + "/0"] * 2)
+
     def test_spans_and_metrics(self) -> None:
         with tracer.start_as_current_span("job") as job:
             lock = self.client.lock(self.name)
