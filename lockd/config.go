@@ -263,7 +263,8 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 
 	// MeterProvider creates the node's metrics. If it is nil, metrics are disabled. Its
-	// cardinality limit, 2,000 by default, must exceed the number of jobs, which can reach 51,000.
+	// cardinality limit, 2,000 by default, must exceed the number of jobs, which can reach 51,000,
+	// and five times the number of pools, of which at most 10,000 have metrics.
 	MeterProvider metric.MeterProvider
 
 	// Metrics, if non-nil, serves /metrics on the HTTP port.

@@ -16,6 +16,7 @@ func (m *member) registerGauges() (stop func() error, err error) {
 		Gossip:   m.gossip,
 		History:  m.storage.history,
 		Jobs:     m.clients.Jobs,
+		Pools:    m.clients.Pools,
 		MaxState: m.storage.budget.Limit(),
 		Conflict: m.monitor.Conflict,
 	}

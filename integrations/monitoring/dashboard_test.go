@@ -98,6 +98,9 @@ func (m metric) panel() panel {
 	if strings.HasPrefix(m.name, "lockd_job_") && len(m.labels) > 0 {
 		return m.jobPanel()
 	}
+	if strings.HasPrefix(m.name, "lockd_pool_") {
+		labels = m.labels // every node has the same series
+	}
 	p := newPanel(m.name, m.name, labels...)
 	p.description = m.description
 	if strings.HasSuffix(m.name, "_timestamp_seconds") {
@@ -134,6 +137,8 @@ func (m metric) row() string {
 		return "Locks and sessions"
 	case "job":
 		return "Jobs"
+	case "pool", "pools":
+		return "Pools"
 	case "raft", "leader", "cluster":
 		return "Raft"
 	case "checkpoint", "disk", "state":

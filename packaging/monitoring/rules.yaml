@@ -295,6 +295,29 @@ groups:
           summary: The job table is full, so new jobs are rejected or not monitored.
           description: Remove retired jobs with `lockd jobs forget NAME`, and keep other locks out of `--job-prefixes`.
 
+      # A shard that keeps failing has an owner for moments. The median ignores them, and also brief rebalances.
+      # Free items are normal in a pool without members.
+      - alert: LockdShardsUnowned
+        expr: >-
+          max by (job, lockd_pool_name) (
+          quantile_over_time(0.5, lockd_pool_items{lockd_state=~"free|delayed"}[5m]) > 0
+          and on (job, instance, lockd_pool_name) lockd_pool_members > 0
+          and on (job, instance) lockd_raft_has_leader == 1
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A pool has members, but some of its shards have no owner most of the time.
+          description: Find the shards with `lockd pool show NAME`. Check `lockd history NAME/ITEM` for failing work, and `lockd access usage` for a full quota.
+
+      - alert: LockdShardMoveOverdue
+        expr: max by (job, lockd_pool_name) (lockd_pool_items{lockd_state="overdue"} and on (job, instance) lockd_raft_has_leader == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A member has not released a shard that must move.
+          description: Find the owner with `lockd pool show NAME`. Restart that member, or run `lockd break NAME/ITEM`.
+
       - alert: LockdGatewayDown
         expr: up{job=~".*lockd[-_]gateway.*"} == 0
         for: 5m

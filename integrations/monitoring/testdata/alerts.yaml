@@ -405,6 +405,54 @@ tests:
       - {eval_time: 11m, expr: 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdJobHung", alertstate="firing"})', exp_samples: [{labels: '{job="lockd", lockd_lock_name="x"}', value: 1}]}
       - {eval_time: 20m, expr: *jobs, exp_samples: [{labels: '{alertname="LockdJobHung", lockd_lock_name="x"}', value: 1}]}
 
+  - name: shards stay free in a pool with members
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_pool_members{job="lockd", instance="a", lockd_pool_name="x"}', values: 0x4 2x15}
+      - {series: 'lockd_pool_items{job="lockd", instance="a", lockd_pool_name="x", lockd_state="free"}', values: 3x11 0x8}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdShardsUnowned", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_pool_name="x"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing}
+
+  - name: a failing shard has an owner now and then
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_pool_members{job="lockd", instance="a", lockd_pool_name="x"}', values: 2x20}
+      - {series: 'lockd_pool_items{job="lockd", instance="a", lockd_pool_name="x", lockd_state="delayed"}', values: 1 1 1 0 1 1 1 0 1}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing}
+      - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_pool_name="x"}', value: 1}]}
+      - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_pool_name="x"}', value: 1}]}
+
+  - name: a first start, a rollout, a pool without members and an outdated node are quiet
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_pool_members{job="lockd", instance="a", lockd_pool_name="x"}', values: 0x4 2x15}
+      - {series: 'lockd_pool_items{job="lockd", instance="a", lockd_pool_name="x", lockd_state="free"}', values: 900x5 0x3 400 0 0 400 0x6}
+      - {series: 'lockd_pool_items{job="lockd", instance="a", lockd_pool_name="x", lockd_state="moving"}', values: 0x5 50x14}
+      - {series: 'lockd_pool_items{job="lockd", instance="a", lockd_pool_name="x", lockd_state="overdue"}', values: 0x9 1 1 0x8}
+      - {series: 'lockd_pool_members{job="lockd", instance="a", lockd_pool_name="gpus"}', values: 0x20}
+      - {series: 'lockd_pool_items{job="lockd", instance="a", lockd_pool_name="gpus", lockd_state="free"}', values: 4x20}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 0x20}
+      - {series: 'lockd_pool_members{job="lockd", instance="b", lockd_pool_name="x"}', values: 2x20}
+      - {series: 'lockd_pool_items{job="lockd", instance="b", lockd_pool_name="x", lockd_state="free"}', values: 1x20}
+      - {series: 'lockd_pool_items{job="lockd", instance="b", lockd_pool_name="x", lockd_state="overdue"}', values: 1x20}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count_over_time(ALERTS{alertname=~"LockdShard.*", alertstate="firing"}[20m])'}
+
+  - name: a member does not release a shard
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_pool_items{job="lockd", instance="a", lockd_pool_name="x", lockd_state="overdue"}', values: 0x4 1x15}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdShardMoveOverdue", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_pool_name="x"}', value: 1}]}
+
   - name: the job table fills up
     interval: 1m
     input_series:

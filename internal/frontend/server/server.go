@@ -224,6 +224,9 @@ func (s *Server) AccessChanged() {
 	}
 }
 
+// Pools returns this node's copy of all pools; see [reads.Service.Pools].
+func (s *Server) Pools() []locktable.PoolStatus { return s.reads.Pools() }
+
 // DialInProcess connects to the server without using the network or TLS. It acts on behalf of a
 // client of another port, which has the given address and verified certificate names. It blocks
 // until the server accepts the connection or ctx is done.

@@ -38,10 +38,10 @@ import (
 // recordAll records a value for every instrument, with every attribute that it can have.
 func recordAll(t *testing.T, m *Metrics) {
 	t.Helper()
-	recordAllWithJobs(t, m, sampleJobs())
+	recordAllWith(t, m, sampleJobs(), samplePools())
 }
 
-func recordAllWithJobs(t *testing.T, m *Metrics, jobs []wire.Job) {
+func recordAllWith(t *testing.T, m *Metrics, jobs []wire.Job, pools []locktable.PoolStatus) {
 	t.Helper()
 	errFailed := errors.New("failed")
 	serverEvents, leaderEvents, replicaEvents := m.ServerEvents(), m.LeaderEvents(), m.ReplicaEvents()
@@ -76,6 +76,7 @@ func recordAllWithJobs(t *testing.T, m *Metrics, jobs []wire.Job) {
 	stop, err := m.Observe(Sources{
 		Table: func(f func(*locktable.Table)) { f(locktable.NewTable()) },
 		Jobs:  func() []wire.Job { return jobs },
+		Pools: func() []locktable.PoolStatus { return pools },
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
 			return raft.Status{Peers: []raft.PeerStatus{{ID: raft.PeerID{Node: 2}}}}, 0, nil
 		},

@@ -62,7 +62,7 @@ func TestFullJobTableFitsInScrape(t *testing.T) {
 		for i := range jobs {
 			jobs[i].Name = strconv.Itoa(i)
 		}
-		recordAllWithJobs(t, m, jobs)
+		recordAllWith(t, m, jobs, nil)
 		if got := strings.Count(scrape(), "\nlockd_job_status{lockd_lock_name="); got != len(jobs) {
 			t.Errorf("got the status of %d jobs, want %d", got, len(jobs))
 		}

@@ -31,6 +31,8 @@ type Sources struct {
 	Gossip   *membership.Gossip     // nil if gossip is disabled
 	History  *historystore.Store    // nil if the durable history is turned off
 	Jobs     func() []wire.Job      // returns the job table; may be nil
+	// Pools returns all pools, sorted by name. It may be nil.
+	Pools func() []locktable.PoolStatus
 	// Relays returns the number of Raft messages sent via a relay, and the number sent directly
 	// because the member did not respond via a relay.
 	Relays func() (relayed, missed uint64)
@@ -67,6 +69,7 @@ type gauges struct {
 	gossip                                                  gossipInstruments
 	history                                                 historyInstruments
 	jobs                                                    jobInstruments
+	pools                                                   poolInstruments
 }
 
 // Observe exports the state of a node until stop is called.
@@ -106,6 +109,7 @@ func (m *Metrics) Observe(sources Sources) (stop func() error, err error) {
 	g.elections.create(b)
 	g.history.create(b)
 	g.jobs.create(b)
+	g.pools.create(b)
 	g.relayed = b.counter("lockd.raft.relayed", "{message}", "Raft messages that this node sent via a relay.")
 	g.missed = b.counter("lockd.raft.relay.missed", "{message}",
 		"Raft messages sent directly because the member did not respond via a relay.")
@@ -224,6 +228,9 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 	observer.ObserveInt64(g.tokenFloor, int64(floor))
 	if sources.Jobs != nil {
 		g.jobs.observe(observer, sources.Jobs())
+	}
+	if sources.Pools != nil {
+		g.pools.observe(observer, sources.Pools())
 	}
 }
 
