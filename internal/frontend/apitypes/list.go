@@ -14,7 +14,7 @@ type Summary struct {
 
 // NewSummary converts a listed lock to its JSON type.
 func NewSummary(s client.Summary) Summary {
-	return Summary{s.Name, kindName(s.Slots), s.Slots, s.Held, s.Waiting, s.Newest}
+	return Summary{s.Name, kindName(s), s.Slots, s.Held, s.Waiting, s.Newest}
 }
 
 // ListedLock is a [Summary] together with the lock's oldest active holder that matches the filters.

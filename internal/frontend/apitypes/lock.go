@@ -18,6 +18,8 @@ type Lock struct {
 	Age     int64    `json:"age_ms"`
 	Holders []Holder `json:"holders"`
 	Waiters []Waiter `json:"waiters"`
+	// Pool is nil unless the lock is a pool, whose holders are its members.
+	Pool *PoolStatus `json:"pool,omitempty"`
 }
 
 // ClientInfo identifies the client that holds or waits for a lock, and the mode of its request.
@@ -53,6 +55,9 @@ type Holder struct {
 	IsKey    bool `json:"key,omitempty"`
 	NoExpiry bool `json:"no_expiry,omitempty"` // the key lasts until it is deleted or broken
 	Restored bool `json:"restored,omitempty"`  // the key predates a restore and cannot be renewed
+
+	Shards    int `json:"shards,omitempty"`     // shards that a member of a pool keeps
+	PoolCount int `json:"pool_count,omitempty"` // count of the pool that has granted the hold
 }
 
 // PendingBreak describes a break whose hold has not ended yet.
@@ -108,8 +113,11 @@ func NewClientInfo(p client.Person, s client.SessionID, m client.Mode) ClientInf
 	return info
 }
 
-func kindName(slots int) string {
-	if slots > 0 {
+func kindName(s client.Summary) string {
+	switch {
+	case s.IsPool:
+		return "pool"
+	case s.Slots > 0:
 		return "slots"
 	}
 	return "lock"
@@ -120,6 +128,7 @@ func NewLock(info client.LockInfo) Lock {
 	lock := Lock{
 		Summary: NewSummary(client.Summary{
 			Name: info.Name, Slots: info.Slots, Held: info.Held, Waiting: info.Waiting, Newest: info.Newest,
+			IsPool: info.Pool != nil,
 		}),
 		FloorToken:        info.Floor,
 		PreviousEndReason: info.Last.How.String(),
@@ -128,6 +137,9 @@ func NewLock(info client.LockInfo) Lock {
 		Age:               Milliseconds(info.Age),
 		Holders:           []Holder{},
 		Waiters:           []Waiter{},
+	}
+	if info.Pool != nil {
+		lock.Pool = new(NewPoolStatus(*info.Pool))
 	}
 	for _, h := range info.Holders {
 		lock.Holders = append(lock.Holders, newHolder(h))
@@ -154,6 +166,7 @@ func newHolder(h client.Holder) Holder {
 		EndsIn: Milliseconds(h.Left), Names: h.Names, Value: NewValue(h.Value),
 		Origin: Origin(h.Origin), Liveness: NewLiveness(h.Liveness), SlotNumbers: h.Slots,
 		Break: NewPendingBreak(h.Broken), IsKey: h.IsKey, NoExpiry: NeverExpires(h), Restored: h.Restored,
+		Shards: h.Shards, PoolCount: h.PoolCount,
 	}
 	if h.Ended != client.EndUnknown {
 		holder.EndReason = h.Ended.String()

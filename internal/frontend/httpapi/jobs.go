@@ -27,15 +27,11 @@ func (a *API) listJobs(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	var options []client.ReadOption
-	if params.Stale {
-		options = append(options, client.Stale())
-	}
 	read := req.client.Jobs
 	if params.Name != "" {
 		read = req.client.Job
 	}
-	table, err := read(ctx, cmp.Or(params.Name, params.Prefix), options...)
+	table, err := read(ctx, cmp.Or(params.Name, params.Prefix), staleOptions(params.Stale)...)
 	if err != nil {
 		return nil, err
 	}

@@ -95,3 +95,11 @@ func readOptions(stale bool) []client.ReadOption {
 	}
 	return []client.ReadOption{client.WithLiveness()}
 }
+
+// staleOptions is like readOptions, for a read that does not report liveness.
+func staleOptions(stale bool) []client.ReadOption {
+	if stale {
+		return []client.ReadOption{client.Stale()}
+	}
+	return nil
+}

@@ -28,6 +28,8 @@ var routes = []route{
 	{"PUT", "/v1/leases/{lease}", requireWrite((*API).renew)},
 	{"PATCH", "/v1/leases/{lease}", requireWrite((*API).setValue)},
 	{"DELETE", "/v1/leases/{lease}", requireWrite((*API).release)},
+	{"GET", "/v1/pools", (*API).listPools},
+	{"GET", "/v1/pools/{name}", (*API).getPool},
 	{"GET", "/v1/history", (*API).getHistory},
 	{"GET", "/v1/jobs", (*API).listJobs},
 	{"POST", "/v1/jobs:forget", requireWrite((*API).forgetJob)},
@@ -45,6 +47,7 @@ var routes = []route{
 	{"POST", "/v1/locks", requireWrite((*API).acquire)},
 	{"GET", "/v1/locks:get", (*API).getLock},
 	{"POST", "/v1/locks:break", requireWrite((*API).breakHold)},
+	{"GET", "/v1/pools:get", (*API).getPool},
 	{"PUT", "/v1/leases", requireWrite((*API).renew)},
 	{"PATCH", "/v1/leases", requireWrite((*API).setValue)},
 	{"DELETE", "/v1/leases", requireWrite((*API).release)},
@@ -89,25 +92,35 @@ var operationNames = []string{
 	"forcerelease",
 }
 
-// escapeSlashes encodes the slashes in the lock name or lease reference of a path. People omit the
+// escapeSlashes encodes the slashes in the name or lease reference of a path. People omit the
 // encoding, and some proxies remove it. An ambiguous path is returned unchanged, so that it matches
 // no route.
 func escapeSlashes(path string) string {
 	if ref, ok := strings.CutPrefix(path, Prefix+"leases/"); ok && isNormalPath(ref) && !endsInOperation(ref) {
 		return Prefix + "leases/" + strings.ReplaceAll(ref, "/", "%2F")
 	}
-	name, ok := strings.CutPrefix(path, Prefix+"locks/")
-	if !ok || !isNormalPath(name) {
+	if name, ok := strings.CutPrefix(path, Prefix+"locks/"); ok {
+		return Prefix + "locks/" + escapeName(name, "/break", "/history")
+	}
+	if name, ok := strings.CutPrefix(path, Prefix+"pools/"); ok {
+		return Prefix + "pools/" + escapeName(name, "/acquire")
+	}
+	return path
+}
+
+// escapeName encodes the slashes of a name, which may be followed by one of the given operations.
+func escapeName(path string, operations ...string) string {
+	if !isNormalPath(path) {
 		return path
 	}
-	suffix := ""
-	if strings.HasSuffix(name, "/break") || strings.HasSuffix(name, "/history") {
+	name, suffix := path, ""
+	if slices.ContainsFunc(operations, func(op string) bool { return strings.HasSuffix(path, op) }) {
 		i := strings.LastIndexByte(name, '/')
 		name, suffix = name[:i], name[i:]
 	} else if endsInOperation(name) {
 		return path
 	}
-	return Prefix + "locks/" + strings.ReplaceAll(name, "/", "%2F") + suffix
+	return strings.ReplaceAll(name, "/", "%2F") + suffix
 }
 
 func endsInOperation(path string) bool {
