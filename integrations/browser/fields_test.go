@@ -156,6 +156,8 @@ func TestClientTextIsInert(t *testing.T) {
 		"/jobs":                     "table[aria-label=Jobs]",
 		"/locks":                    "table[aria-label=Locks]",
 		"/lock/" + escaped:          "#history ~ table",
+		"/pool/" + escaped:          "#items ~ table",
+		"/pools":                    "table[aria-label=Pools]",
 		"/session/" + escaped:       "#waits ~ table",
 		"/sessions":                 ".host",
 		"/history?lock=" + escaped:  ".lead",

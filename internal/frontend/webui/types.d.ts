@@ -12,7 +12,7 @@ export interface Origin {
   /** The authenticated identity. */
   account?: string;
   trace_id?: string;
-  /** True if the request campaigns in an election. */
+  /** True if the request campaigns in an election, or is that of a pool's member. */
   candidate?: boolean;
 }
 
@@ -43,6 +43,7 @@ export interface PendingBreak extends Break {
 
 export interface Summary {
   name: string;
+  kind?: string;
   slots?: number;
   held: number;
   waiting: number;
@@ -95,6 +96,9 @@ export interface Holder extends LockRequest, Result {
   no_expiry?: boolean;
   restored?: boolean;
   slot_numbers?: number[];
+  /** Number of shards that a member of a pool keeps. */
+  shards?: number;
+  pool_count?: number;
   break?: PendingBreak;
 }
 
@@ -119,6 +123,33 @@ export interface Lock extends Summary {
   holders: Holder[];
   waiters: Waiter[];
   why: Why;
+  pool?: PoolStatus;
+}
+
+export interface PoolStatus {
+  name: string;
+  size: number;
+  settle_ms: number;
+  free: number;
+  member_count: number;
+  waiting: number;
+  /** Includes the overdue shards. */
+  moving: number;
+  overdue: number;
+  delayed: number;
+}
+
+export interface PoolItem extends Partial<ClientInfo> {
+  name: string;
+  state: string;
+  token?: number;
+  /** Token of the holder's membership. */
+  member?: number;
+}
+
+export interface Pool extends PoolStatus {
+  members: Holder[];
+  items: PoolItem[];
 }
 
 export interface PastHold extends ClientInfo, Origin, Result {

@@ -24,6 +24,12 @@ export function viewURL(path, params) {
  */
 export const lockURL = (name, params = {}) => viewURL(`/lock/${encodeURIComponent(name)}`, params);
 
+/**
+ * @param {string} name
+ * @param {Record<string, string>} [params]
+ */
+export const poolURL = (name, params = {}) => viewURL(`/pool/${encodeURIComponent(name)}`, params);
+
 /** @param {Record<string, string>} params */
 export const historyURL = (params) => viewURL('/history', params);
 
@@ -34,6 +40,14 @@ export const historyURL = (params) => viewURL('/history', params);
  */
 export const lockLink = (name, prefix = '') =>
 	h('a', { href: lockURL(name), class: 'name' }, userText(name.slice(prefix.length) || name));
+
+/**
+ * Renders a link to a pool.
+ * @param {string} name
+ * @param {string} [prefix] Common prefix to omit from the link text.
+ */
+export const poolLink = (name, prefix = '') =>
+	h('a', { href: poolURL(name), class: 'name' }, userText(name.slice(prefix.length) || name));
 
 /** @param {string[]} names */
 export const lockLinks = (names) => names.flatMap((name, i) => [i > 0 && ', ', lockLink(name)]);

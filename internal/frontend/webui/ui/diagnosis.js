@@ -172,11 +172,12 @@ function diagnoseSelfWait({ slots, holders, waiters }, { session, mode, liveness
 
 /**
  * Returns the number of waiters that are standbys of a healthy election. A list of locks has no
- * waiters, so all of them count as standbys if the holder is a candidate.
+ * waiters, so all of them count as standbys if the holder is a candidate. The members of a pool are
+ * marked as candidates, but its waiters are requests for any item.
  * @param {Partial<import('../types').Lock> & { waiting: number, holder?: Holder }} lock
  */
-export function countStandbys({ waiting, holder, holders = [], waiters = [] }) {
+export function countStandbys({ kind, waiting, holder, holders = [], waiters = [] }) {
 	const leader = holder ?? holders[0];
-	if (!leader?.candidate || leader.ended || isFailing(leader.liveness)) return 0;
+	if (kind === 'pool' || !leader?.candidate || leader.ended || isFailing(leader.liveness)) return 0;
 	return waiting - waiters.filter((waiter) => !waiter.candidate).length;
 }

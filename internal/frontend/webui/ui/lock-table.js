@@ -2,7 +2,7 @@
 
 import { findingBadge } from './attention.js';
 import { clientLabel, describeContact, detail, livenessBadge, originDetails } from './client.js';
-import { lockLink, missing, treeURL, waiterCount } from './components.js';
+import { lockLink, missing, poolLink, treeURL, waiterCount } from './components.js';
 import { countStandbys, diagnoseHolder } from './diagnosis.js';
 import { h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, pluralize } from './format.js';
@@ -45,15 +45,16 @@ export function renderLockTable(page, prefix, flags, standbys = new Map()) {
 	});
 	const lockRows = page.locks.map((lock) => {
 		const { name, holder, waiting } = lock;
+		const isPool = lock.kind === 'pool';
 		const standbyCount = Math.min(standbys.get(name) ?? Infinity, countStandbys(lock));
 		const findings = holder ? diagnoseHolder(holder, waiting - standbyCount) : [];
 		const reported = flags.filter((flag) => flag.name === name && !findings.some((f) => f.title === flag.title));
 		return {
 			key: `lock ${name}`,
 			cells: [
-				lockLink(name, prefix),
+				isPool ? [poolLink(name, prefix), missing(' pool')] : lockLink(name, prefix),
 				renderStatus(lock, findings, reported),
-				holder ? [clientLabel(holder), describeOccupancy(lock)] : missing(lock.held ? 'in lock-delay' : 'free'),
+				isPool ? missing(pluralize(lock.held, 'member')) : renderHeldBy(lock),
 				holder && elapsedTime(holder.held_ms),
 				waiterCount(waiting - standbyCount, standbyCount),
 			],
@@ -73,7 +74,7 @@ export function renderLockTable(page, prefix, flags, standbys = new Map()) {
  * @param {import('./diagnosis.js').Finding[]} findings
  * @param {Flag[]} flags
  */
-function renderStatus({ holder }, findings, flags) {
+function renderStatus({ kind, holder }, findings, flags) {
 	const holderBadges = [...findings.map(findingBadge), ...flags.filter((f) => f.title).flatMap((f) => f.badge)];
 	const jobBadges = flags.filter((flag) => !flag.title).flatMap((flag) => [' ', ...flag.badge]);
 	if (!holder) return [...holderBadges, ...jobBadges];
@@ -84,7 +85,7 @@ function renderStatus({ holder }, findings, flags) {
 	}
 	const state = holderBadges.length > 0 ? holderBadges : [livenessBadge(holder.liveness)];
 	const jobStatus = jobBadges.length > 0 ? [missing(' job:'), ...jobBadges] : [];
-	return [...state, holder.candidate && missing(' leader'), ...jobStatus];
+	return [...state, holder.candidate && kind !== 'pool' && missing(' leader'), ...jobStatus];
 }
 
 /**
@@ -102,6 +103,12 @@ function groupCells(totals, standbys) {
 		held ? [h('small', { class: 'muted' }, partial ? 'oldest counted ' : 'oldest '), elapsedTime(oldest)] : '',
 		[bound, partial && waiting === 0 && '0', waiterCount(blocked, standbys)],
 	];
+}
+
+/** @param {Locks['locks'][number]} lock */
+function renderHeldBy(lock) {
+	if (!lock.holder) return missing(lock.held ? 'in lock-delay' : 'free');
+	return [clientLabel(lock.holder), describeOccupancy(lock)];
 }
 
 /** @param {import('../types').Summary} lock */

@@ -15,6 +15,7 @@ import {
 	lockURL,
 	missing,
 	note,
+	poolURL,
 	renderOrError,
 	section,
 	viewURL,
@@ -27,6 +28,7 @@ import { loadJobs, renderJobs } from './jobs.js';
 import { describeResult, isLoss, isRunning, renderFinished } from './outcome.js';
 import { renderPeriodPicker } from './period-picker.js';
 import { checkPeriod, readPeriod } from './period.js';
+import { describePool } from './pool.js';
 import { allRecords, loadRecords, renderCoverage, renderOtherRecords } from './records.js';
 import { readState } from './stale.js';
 import { table } from './table.js';
@@ -96,7 +98,7 @@ export function lockView(name, params) {
 			]);
 			const loaded = await records.catch(() => undefined); // the history section shows the error
 			addBreakTimes(lock, loaded);
-			wasInUse ||= lock.held > 0 || lock.waiting > 0 || job.some(Boolean);
+			wasInUse ||= lock.held > 0 || lock.waiting > 0 || lock.kind === 'pool' || job.some(Boolean);
 			const isUnused = !wasInUse && lock.why.obstacle === 'none' && loaded && allRecords(loaded).length === 0;
 			const findings = diagnoseLock(lock).slice(0, maxFindings);
 			const identities = lock.holders.map((holder) => escapeInvisible(holder.identity)).join(', ');
@@ -110,7 +112,7 @@ export function lockView(name, params) {
 				h('h1', { tabindex: -1, class: name.length > 80 && 'long' }, userText(name)),
 				h('p', { class: 'sr-only', role: 'status' }, screenReaderStatus),
 				h('p', { class: 'lead' }, isUnused ? describeUnusedName(name) : describeState(lock)),
-				renderWaitEstimate(lock),
+				!lock.pool && renderWaitEstimate(lock),
 				findings.length > 0 &&
 					h('ul', { class: 'issues', 'data-key': 'findings' }, findings.map(renderFinding)),
 				...job,
@@ -169,6 +171,10 @@ function describeUnusedName(name) {
 
 /** @param {Lock} lock */
 function describeState(lock) {
+	if (lock.pool) {
+		const link = h('a', { href: poolURL(lock.name) }, 'pool');
+		return ['A ', link, ` with ${describePool(lock.pool)} Its holders are the members.`];
+	}
 	const first = lock.holders[0];
 	const { obstacle, text } = lock.why;
 	if (obstacle === 'none') return `${describeAvailability(lock)}. A request would be granted immediately.`;
@@ -249,7 +255,7 @@ function renderHolders(lock, canBreak) {
 		cells: [
 			clientLabel(holder),
 			holder.retained ? renderFinished(holder) : livenessBadge(holder.liveness, leaseNoun(holder)),
-			[userText(holder.mode), holder.candidate && missing(' leader')],
+			[userText(holder.mode), holder.candidate && missing(lock.pool ? ' member' : ' leader')],
 			elapsedTime(holder.held_ms),
 			userText(describeEnd(holder)),
 			!holder.ended && breakButton(lock, holder),
@@ -262,6 +268,8 @@ function renderHolders(lock, canBreak) {
 			holder.break && detail('Break', describePendingBreak(holder.break)),
 			detail('Token', String(holder.token)),
 			detail('Slots', holder.slot_numbers?.join(', ')),
+			detail('Shards', holder.shards && formatNumber(holder.shards)),
+			detail('Items in its pool', holder.pool_count && formatNumber(holder.pool_count)),
 			...requestDetails(holder, lock),
 		],
 	}));

@@ -8,6 +8,8 @@ import { jobsView } from './jobs.js';
 import { lockView } from './lock.js';
 import { lockListView } from './locks.js';
 import { overviewView } from './overview.js';
+import { poolView } from './pool.js';
+import { poolsView } from './pools.js';
 import { refreshLoop } from './refresh.js';
 import { sessionView } from './session.js';
 import { sessionsView } from './sessions.js';
@@ -37,11 +39,13 @@ function resolveRoute(route) {
 	const [path, query = ''] = route.split('?');
 	const params = new URLSearchParams(query);
 	if (path === '/locks') return lockListView(params);
+	if (path === '/pools') return poolsView();
 	if (path === '/jobs') return jobsView(params);
 	if (path === '/sessions') return sessionsView(params);
 	if (path === '/history') return historyView(params);
-	const [, kind, id] = /^\/(lock|session)\/([^/]+)$/.exec(path) ?? [];
+	const [, kind, id] = /^\/(lock|pool|session)\/([^/]+)$/.exec(path) ?? [];
 	if (kind === 'lock') return lockView(decodeURIComponent(id), params);
+	if (kind === 'pool') return poolView(decodeURIComponent(id), params);
 	return kind === 'session' ? sessionView(decodeURIComponent(id)) : overviewView();
 }
 

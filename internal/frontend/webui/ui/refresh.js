@@ -8,7 +8,8 @@ import { usedStaleData } from './stale.js';
  * @typedef {object} View
  * @property {string} title
  * @property {import('./api.js').Query} [watch] The locks to watch. If omitted, the view is polled.
- * @property {number} [minInterval] Minimum time between reloads, in milliseconds.
+ * @property {number} [minInterval] Minimum time between reloads, in milliseconds. A load may
+ *   change it.
  * @property {number} [maxInterval] Time after which the view is reloaded without an event.
  * @property {boolean} [updatesInPlace] Keeps the focus and scroll position if only the URL's query
  *   changes.
@@ -53,7 +54,7 @@ const waitForHidden = (hidden, signal) =>
  * @param {(error: Error) => void} onError
  */
 export async function refreshLoop(view, signal, onLoad, onError) {
-	const { minInterval = defaultMinInterval, maxInterval = defaultMaxInterval } = view;
+	const { maxInterval = defaultMaxInterval } = view;
 	while (!signal.aborted) {
 		await waitForHidden(false, signal);
 		const iteration = new AbortController();
@@ -75,6 +76,6 @@ export async function refreshLoop(view, signal, onLoad, onError) {
 			abort();
 			signal.removeEventListener('abort', abort);
 		}
-		await sleep(minInterval, signal);
+		await sleep(view.minInterval ?? defaultMinInterval, signal);
 	}
 }
