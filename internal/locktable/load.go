@@ -569,7 +569,7 @@ func (l *Loader) attachWaiter(loaded loadedWaiter) error {
 	for _, k := range w.locks { // enqueue requires the complete list of locks.
 		k.expanded.enqueue(w)
 	}
-	l.table.sessions.addQueued(w.session, 1)
+	l.table.sessions.addQueued(w, 1)
 	l.table.addSessionUsage(w.session, 0, 1)
 	l.table.holds.children.add(w.extras().parent, vertex{waiter: w})
 	l.table.setWaiterDeadline(w)

@@ -255,6 +255,9 @@ func (env *poolEnv) checkBalance() (starts int) {
 	if len(env.owners) != int(status.Size) || slices.Max(counts)-slices.Min(counts) > 1 {
 		env.t.Fatalf("the members of %+v have %v shards", status, counts)
 	}
+	if _, waits := env.table.Totals(); waits != 0 {
+		env.t.Fatalf("the requests of members count as %d waiters", waits)
+	}
 	if work := env.table.Work(); work.Pending || work.Left {
 		env.t.Fatalf("a balanced pool has the work %+v", work)
 	}

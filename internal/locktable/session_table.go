@@ -13,6 +13,8 @@ type sessionTable struct {
 	byIndex     orderedList[holdings]   // the same sessions, ordered by index
 	revocations orderedList[revocation] // the revocations of all sessions, by entry index
 	queued      int                     // number of queued waiters of all sessions
+	// memberRequests is the number of those waiters that are requests of pool members.
+	memberRequests int
 }
 
 // open returns the session with the ID in cmd. If there is none, it creates one at the given entry
@@ -39,10 +41,13 @@ func (s *sessionTable) buildOrder() {
 	}
 }
 
-// addQueued adds delta to the number of queued waiters of a session.
-func (s *sessionTable) addQueued(c *clientSession, delta int) {
-	c.Held.queued += delta
+// addQueued adds delta to the number of queued waiters of w's session.
+func (s *sessionTable) addQueued(w *waiter, delta int) {
+	w.session.Held.queued += delta
 	s.queued += delta
+	if w.extras().member != 0 {
+		s.memberRequests += delta
+	}
 }
 
 // addRevocation adds a revocation to a session. Its index must be the highest so far.

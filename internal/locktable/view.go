@@ -217,8 +217,11 @@ func (t *Table) Len() (locks, live, ended int) {
 }
 
 // Totals returns the numbers of holds and of queued waiters. Those of ended sessions count until
-// their records are removed, and an ended hold counts until its lock-delay has passed.
-func (t *Table) Totals() (holds, waits int) { return t.holds.count, t.sessions.queued }
+// their records are removed, and an ended hold counts until its lock-delay has passed. The requests
+// of pool members are not waiters, because no hold blocks them.
+func (t *Table) Totals() (holds, waits int) {
+	return t.holds.count, t.sessions.queued - t.sessions.memberRequests
+}
 
 // CheckToken reports whether a fencing token is valid for the named lock. The token of a retained
 // hold is not, because its holder has stopped.

@@ -40,7 +40,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*loc
 	r.Ahead = t.waitersAhead(w)
 	t.holds.children.add(a.Parent, vertex{waiter: w})
 	c.Held.linkWaiter(w)
-	t.sessions.addQueued(c, 1)
+	t.sessions.addQueued(w, 1)
 	t.addSessionUsage(c, 0, 1)
 	t.setWaiterDeadline(w)
 	t.touch(w)
@@ -89,7 +89,7 @@ func (t *Table) withdrawWaiter(w *waiter) {
 
 func (t *Table) removeFromQueues(w *waiter) {
 	t.cancelDeadline(&w.deadline)
-	t.sessions.addQueued(w.session, -1)
+	t.sessions.addQueued(w, -1)
 	t.addSessionUsage(w.session, 0, -1)
 	t.holds.children.remove(w.extras().parent, vertex{waiter: w})
 	for _, l := range w.locks {
