@@ -56,7 +56,7 @@ func (m *member) leases(ctx context.Context, name string, id session.ID) ([]http
 	for _, l := range tableLeases {
 		leases = append(leases, httpapi.Lease{
 			Token: l.Token, Names: l.Names, Mode: l.Mode, Limit: int(l.Limit), AnyLimit: l.AnyLimit, SlotCount: l.Count,
-			Slots: l.Slots, PreviousEndReason: l.Last.How, PreviousResult: l.LastResult,
+			Slots: l.Slots, PreviousEndReason: l.Last.How, PreviousResult: l.LastResult, PoolCount: int(l.PoolCount),
 		})
 	}
 	return leases, err

@@ -60,6 +60,8 @@ func DescribeHolderLiveness(h client.Holder) string {
 		noun = KeyNoun(h)
 	}
 	switch {
+	case AwaitsRestart(h):
+		return "released, restarts in " + textvalue.ApproxDuration(h.Left)
 	case h.Ended != client.EndUnknown:
 		return h.Ended.String() + ", lock-delay ends in " + textvalue.ApproxDuration(h.Left)
 	case h.Retained != client.EndUnknown:

@@ -3,6 +3,7 @@ package apitypes
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -65,7 +66,9 @@ type Item struct {
 
 // ReadPool returns a pool and its members, which are separate reads. A stale read does not request
 // the liveness of the members, so that it never waits for the leader.
-func ReadPool(ctx context.Context, c *client.Client, name string, stale bool) (client.PoolInfo, []client.Holder, error) {
+func ReadPool(
+	ctx context.Context, c *client.Client, name string, stale bool,
+) (client.PoolInfo, []client.Holder, error) {
 	var poolOptions []client.ReadOption
 	memberOption := client.WithLiveness()
 	if stale {
@@ -99,3 +102,36 @@ func NewPool(info client.PoolInfo, members []client.Holder) Pool {
 	}
 	return pool
 }
+
+// DescribePool returns a noun phrase such as "pool with 2 of 3 items free".
+func DescribePool(s client.PoolStatus) string {
+	if s.Size == 0 {
+		return "deleted pool whose members are still stopping"
+	}
+	return fmt.Sprintf("pool with %d of %d items free", s.Free, s.Size)
+}
+
+// ForAnyItem converts the explanation for a pool into that of a request for any item. A node
+// reports only that a pool is another kind of lock. Other explanations are returned unchanged.
+func ForAnyItem(e client.Explanation) client.Explanation {
+	switch pool := e.Lock.Pool; {
+	case pool == nil || pool.Size == 0 || e.Obstacle != client.ObstacleKind:
+	case pool.Free == 0:
+		e.Obstacle = client.ObstacleHeld
+	case pool.Waiting > 0:
+		e.Obstacle = client.ObstacleQueue
+	default:
+		e.Obstacle = client.ObstacleNone
+	}
+	return e
+}
+
+// IsMember reports whether a hold with this mode and origin is the membership of a pool. The other
+// candidates, which are leaders and shards, are exclusive.
+func IsMember(mode client.Mode, origin client.Origin) bool {
+	return mode == client.ModeShared && origin.Candidate
+}
+
+// AwaitsRestart reports whether h is a shard whose work has ended without a move. No other hold has
+// a lock-delay after its release.
+func AwaitsRestart(h client.Holder) bool { return h.Ended == client.EndReleased }

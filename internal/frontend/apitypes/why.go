@@ -39,7 +39,7 @@ const (
 )
 
 // UnusuallyLong reports whether an active hold has lasted much longer than the lock's typical hold.
-// The leader of an election is expected to hold its lock indefinitely.
+// The leader of an election and the owner of a shard are expected to hold their locks indefinitely.
 func UnusuallyLong(e client.Explanation, h client.Holder) bool {
 	return h.Ended == client.EndUnknown && h.Retained == client.EndUnknown && !h.Origin.Candidate &&
 		e.TypicalHold > 0 && e.TypicalHoldSamples >= minTypicalHoldSamples &&
@@ -83,6 +83,9 @@ func Explain(e client.Explanation) string {
 // description is appended to the sentence, unless the obstacle is unrelated to the queue.
 func ExplainObstacle(e client.Explanation, queueText string) string {
 	name := fmt.Sprintf("%q", e.Lock.Name)
+	if e.Lock.Pool != nil && e.Obstacle != client.ObstacleRestore {
+		return name + " is a " + DescribePool(*e.Lock.Pool) + queueText
+	}
 	switch e.Obstacle {
 	case client.ObstacleNone:
 		return name + " is free: a request would be granted now"
@@ -106,6 +109,9 @@ func ExplainObstacle(e client.Explanation, queueText string) string {
 		}
 		return text + queueText
 	case client.ObstacleDelay:
+		if slices.ContainsFunc(e.Lock.Holders, AwaitsRestart) {
+			return fmt.Sprintf("%s is a shard that restarts in %s%s", name, textvalue.ApproxDuration(e.Left), queueText)
+		}
 		return fmt.Sprintf("the previous hold was lost, so %s is in lock-delay for another %s%s", name,
 			textvalue.ApproxDuration(e.Left), queueText)
 	case client.ObstacleQueue:

@@ -28,27 +28,33 @@ const (
 const unencodedSlashesWarning = `299 lockd "the lock name has unencoded slashes; if a proxy decoded them, it may ` +
 	`have changed the name, so check the name in the response or use POST ` + Prefix + `locks?name=NAME"`
 
+// leaseParams holds the parameters that apply both to a lock and to an item of a pool.
+type leaseParams struct {
+	Name     string   `json:"name"`
+	TTL      leaseTTL `json:"ttl"`
+	Wait     duration `json:"wait"`
+	ID       string   `json:"id"`
+	Priority int      `json:"priority"`
+	Value    string   `json:"value"`
+	Identity string   `json:"identity"`
+	Program  string   `json:"program"`
+}
+
 // acquireParams holds the parameters of an acquire request.
 type acquireParams struct {
-	Name      string    `json:"name"`
+	leaseParams
 	Names     []string  `json:"names"`
-	TTL       leaseTTL  `json:"ttl"`
-	Wait      duration  `json:"wait"`
-	ID        string    `json:"id"`
 	Shared    bool      `json:"shared"`
 	Slots     int       `json:"slots"`
 	SlotCount int       `json:"count"`
-	Priority  int       `json:"priority"`
-	Value     string    `json:"value"`
-	Identity  string    `json:"identity"`
-	Program   string    `json:"program"`
 	Interval  *duration `json:"expect_every"`
 
 	Every     *string   `json:"every"`
 	Attempts  *int      `json:"attempts"`
 	StartedAt startTime `json:"started_at"`
 
-	id client.LeaseID // decoded form of ID
+	id      client.LeaseID // decoded form of ID
+	anyItem bool           // the name is that of a pool
 }
 
 // readAcquireParams returns the validated parameters of an acquire request. Their field Names has
@@ -115,6 +121,9 @@ func isJobInterval(d time.Duration) bool {
 // options converts the parameters to client options.
 func (params *acquireParams) options() []client.Option {
 	opts := []client.Option{client.Priority(params.Priority), client.SlotCount(params.SlotCount)}
+	if params.anyItem {
+		opts = append(opts, client.AnyItem())
+	}
 	if params.Shared {
 		opts = append(opts, client.Shared())
 	}
@@ -142,6 +151,8 @@ type leaseResponse struct {
 	Slot *int `json:"slot,omitempty"` // slot number, starting at 0
 
 	Names []string `json:"names,omitempty"` // all locks of a lease that has several
+
+	*grantedItem // nil unless a pool has granted the lease
 }
 
 // leaseValidity states how long the caller may assume that it holds a lease.
@@ -167,6 +178,11 @@ func (a *API) acquire(req *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
+	return a.acquireLease(req, params)
+}
+
+// acquireLease executes an acquire request whose parameters are valid.
+func (a *API) acquireLease(req *request, params *acquireParams) (*response, error) {
 	host := req.host[:min(len(req.host), maxHostLen)]
 	principal := impersonate.Principal{
 		Identity: cmp.Or(params.Identity, req.defaultIdentity()),
@@ -208,6 +224,7 @@ type grant struct {
 	previousEndReason client.EndReason
 	previousResult    client.Result
 	slot              int // -1 if the lock has no slots
+	item              grantedItem
 }
 
 // acquireNew acquires a lease without first checking for an existing one with the same ID.
@@ -220,7 +237,7 @@ func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra
 	if err != nil {
 		return nil, err
 	}
-	return &grant{l, l.Previous().How, l.PreviousResult(), l.Slot()}, nil
+	return &grant{l, l.Previous().How, l.PreviousResult(), l.Slot(), grantedItem{l.Item(), l.PoolCount()}}, nil
 }
 
 // grantResponse returns the response for a granted lease. A lease without an ID is released if the
@@ -243,6 +260,9 @@ func (req *request) grantResponse(g *grant, params *acquireParams) *response {
 	}
 	if len(params.Names) > 1 {
 		body.Names = params.Names
+	}
+	if params.anyItem {
+		body.grantedItem = &g.item
 	}
 	resp := &response{body: body}
 	if params.ID == "" {
@@ -269,6 +289,9 @@ func (req *request) explainFailure(ctx context.Context, params *acquireParams, e
 		w, err := req.client.Explain(ctx, name, params.options()...)
 		if err != nil {
 			continue
+		}
+		if params.anyItem {
+			w = apitypes.ForAnyItem(w)
 		}
 		p.Why = new(apitypes.NewExplanation(name, w))
 		if w.Obstacle != client.ObstacleNone {

@@ -75,7 +75,7 @@ type Options struct {
 	// Cluster returns the cluster data that identity may read, or all of it if identity is nil.
 	Cluster func(ctx context.Context, identity *access.Identity) (any, error)
 	// Leases returns the valid leases on the named lock that have the given lease ID, oldest first.
-	// The read is linearizable.
+	// For a pool, it returns the lease on an item. The read is linearizable.
 	Leases func(ctx context.Context, name string, id session.ID) ([]Lease, error)
 
 	TracerProvider trace.TracerProvider // nil disables tracing

@@ -76,7 +76,7 @@ func (n *testNode) doJSON(method, path, body string, dst any, headers ...string)
 		n.t.Fatal(err)
 	}
 	checkAgainstSpec(n.t, body, resp, text)
-	if dst != nil {
+	if dst != nil && resp.StatusCode != http.StatusNoContent {
 		if err := json.Unmarshal(text, dst); err != nil {
 			n.t.Fatalf("%s %s: %s: %v\n%s", method, path, resp.Status, err, text)
 		}

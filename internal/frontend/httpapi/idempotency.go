@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
@@ -41,6 +42,7 @@ type Lease struct {
 	Slots             []uint32         // zero-based numbers of the slots held
 	PreviousEndReason client.EndReason // end reason of the lock's most recently ended hold
 	PreviousResult    client.Result    // result of the work under that hold
+	PoolCount         int              // count of the pool that has granted the lease, or 0
 }
 
 // acquireIdempotent acquires a lease whose ID is the caller's idempotency key. Duplicates of the
@@ -167,7 +169,11 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 		if err := a.mergePrevious(ctx, params, &found); err != nil {
 			return nil, err
 		}
-		l := req.client.Lease(client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token})
+		ref := client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token}
+		if params.anyItem {
+			ref.Name = found.Names[0]
+		}
+		l := req.client.Lease(ref)
 		if err := l.Renew(ctx, params.TTL.orDefault()); errors.Is(err, client.ErrNotHeld) {
 			continue // the lease ended after the lookup
 		} else if err != nil {
@@ -175,6 +181,9 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 		}
 		g := &grant{Lease: l, previousEndReason: found.PreviousEndReason, slot: -1}
 		g.previousResult = found.PreviousResult.After(found.PreviousEndReason)
+		if params.anyItem {
+			g.item = grantedItem{strings.TrimPrefix(ref.Name, req.name+"/"), found.PoolCount}
+		}
 		if len(found.Slots) > 0 {
 			g.slot = int(slices.Min(found.Slots))
 		}
@@ -221,6 +230,9 @@ func (params *acquireParams) differsFrom(l *Lease) string {
 		mode = client.ModeSlot
 	}
 	switch {
+	case params.anyItem && slices.Contains(l.Names, params.Names[0]):
+		return "its lease is on a lock, not on an item of a pool"
+	case params.anyItem: // An item is always exclusive, and has a name of its own.
 	case !slices.Equal(slices.Sorted(slices.Values(l.Names)), slices.Sorted(slices.Values(params.Names))):
 		return "its lease includes other locks"
 	case l.Mode != mode:

@@ -13,7 +13,8 @@ import (
 // reject encoded slashes in a path, so a reference with slashes goes into the query string. That is
 // unnecessary if the name has arrived in the path of this request.
 func (req *request) leaseURL(ref client.LeaseRef) string {
-	if !req.hasPathParam && strings.ContainsAny(ref.Name, `/\;`) {
+	wasInPath := req.hasPathParam && ref.Name == req.name
+	if !wasInPath && strings.ContainsAny(ref.Name, `/\;`) {
 		return Prefix + "leases?lease=" + url.QueryEscape(ref.String())
 	}
 	return Prefix + "leases/" + url.PathEscape(ref.String())

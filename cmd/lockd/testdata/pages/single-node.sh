@@ -74,6 +74,8 @@ run {{http-api: tee lease.json}}
 matches {{http-api: valid_until}} lease.json
 run {{http-api: -X PUT}}
 run {{http-api: after=}}
+run {{http-api: /v1/pools}}
+grep -x alice "$out"
 run {{http-api: /v1/jobs}}
 grep -x export "$out"
 run {{http-api: /v1/history}}
