@@ -133,6 +133,7 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 		"lease acquire":   "lease acquire a/new",
 		"break":           "break a/broken --now",
 		"slots":           "slots a/gpu 2",
+		"pool set":        "pool set a/pool --count 2",
 		"ls":              "ls a/",
 		"watch":           "watch a/ --prefix --current -o json",
 		"check-token":     fmt.Sprintf("check-token a/held %d", heldLock.Token()),
@@ -145,6 +146,9 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 	}
 	for _, command := range []string{"show", "why", "history", "leader", "jobs", "jobs forget"} {
 		examples[command] = command + " a/held"
+	}
+	for _, command := range []string{"pool ls", "pool show", "pool delete"} {
+		examples[command] = command + " a/pool"
 	}
 	for _, command := range []string{"cluster remove", "cluster promote", "cluster demote"} {
 		examples[command] = command + " n1"

@@ -11,13 +11,16 @@ import (
 )
 
 // TestCompletion checks the completion of commands, local and global flags, shell names and
-// existing lock names.
+// existing lock and pool names.
 func TestCompletion(t *testing.T) {
 	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	clitest.MustLock(t, clitest.NewClient(t, endpoint), "jobs/nightly")
+	if _, stderr, code := runAgainst(t, endpoint, "pool", "set", "orders", "--count", "2"); code != 0 {
+		t.Fatalf("pool set: exit code %d: %s", code, stderr)
+	}
 	for line, want := range map[string]string{
 		"sho":                 "show",
 		"lease re":            "renew release",
@@ -26,6 +29,8 @@ func TestCompletion(t *testing.T) {
 		"show jobs/":          "jobs/nightly",
 		"lock jo":             "jobs/nightly",
 		"lock jobs/nightly x": "",
+		"pool show ":          "orders",
+		"pool set orders ":    "",
 		"lock a -- sh":        "",
 		"lock --ttl ":         "",
 		"completion b":        "bash",

@@ -67,7 +67,7 @@ func Completion(p *command.Program) *cli.Command {
 		Category:  command.GroupOther,
 		Usage:     "Generate a shell completion script",
 		UsageText: "lockd completion bash|zsh|fish",
-		Description: `The script completes commands, flags and lock names.
+		Description: `The script completes commands, flags, and the names of locks and pools.
 
 Examples:
 source <(lockd completion bash)         # in ~/.bashrc
@@ -136,31 +136,49 @@ func complete(ctx context.Context, c *command.Context, preceding []string, parti
 		for _, shell := range []string{"bash", "zsh", "fish"} {
 			add(shell, "")
 		}
+	case len(line.Args) == 0 && (slices.Contains(line.Path(), "pool") || l.Name == "shards"):
+		for _, name := range listNames(ctx, c, partial, poolNames) {
+			add(name, "")
+		}
 	case len(line.Args) == 0 &&
 		slices.Contains([]string{"lock", "elect", "ls", "show", "leader", "watch", "check-token"}, l.Name):
-		for _, name := range lockNames(ctx, c, partial) {
+		for _, name := range listNames(ctx, c, partial, lockNames) {
 			add(name, "")
 		}
 	}
 	return candidates
 }
 
-// lockNames returns up to maxCompletions lock names that start with prefix. It ignores errors and
-// stops after listNamesTimeout.
-func lockNames(ctx context.Context, c *command.Context, prefix string) []string {
+// A nameLister returns up to maxCompletions names that start with prefix. It ignores errors.
+type nameLister func(ctx context.Context, cl *client.Client, prefix string) []string
+
+// listNames calls list with a new client, and stops it after listNamesTimeout.
+func listNames(ctx context.Context, c *command.Context, prefix string, list nameLister) []string {
 	cl, err := c.Connect()
 	if err != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, listNamesTimeout)
 	defer cancel()
-	var names []string
+	names := list(ctx, cl, prefix)
+	_ = cl.Close(ctx) // the error does not matter, because the client holds no locks
+	return names
+}
+
+func lockNames(ctx context.Context, cl *client.Client, prefix string) (names []string) {
 	for s, err := range cl.List(ctx, prefix, client.Stale()) {
 		if err != nil || len(names) == maxCompletions {
 			break
 		}
 		names = append(names, s.Name)
 	}
-	_ = cl.Close(ctx) // the error does not matter, because the client holds no locks
+	return names
+}
+
+func poolNames(ctx context.Context, cl *client.Client, prefix string) (names []string) {
+	pools, _ := cl.Pools(ctx, prefix, client.Stale())
+	for _, pool := range pools[:min(len(pools), maxCompletions)] {
+		names = append(names, pool.Name)
+	}
 	return names
 }

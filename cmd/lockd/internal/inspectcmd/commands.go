@@ -12,7 +12,7 @@ import (
 func Commands(p *command.Program) []*cli.Command {
 	return []*cli.Command{
 		lsCommand(p), showCommand(p), whyCommand(p), watchCommand(p), jobsCommand(p), historyCommand(p),
-		topCommand(p), leaderCommand(p), checkTokenCommand(p), sessionCommand(p),
+		topCommand(p), leaderCommand(p), checkTokenCommand(p), sessionCommand(p), poolCommand(p),
 	}
 }
 
@@ -24,4 +24,13 @@ func action(p *command.Program, run func(context.Context, *cmdContext) error) cl
 	return p.Action(func(ctx context.Context, c *command.Context) error {
 		return run(ctx, &cmdContext{c})
 	})
+}
+
+// nameArg returns the only argument of a command, which is the name of a lock or a pool.
+func (c *cmdContext) nameArg() (string, error) {
+	args, err := c.Args("NAME")
+	if err != nil {
+		return "", err
+	}
+	return args[0], c.CheckLockNames(args[0])
 }

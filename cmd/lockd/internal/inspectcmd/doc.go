@@ -1,3 +1,3 @@
-// Package inspectcmd implements the commands that read locks, jobs and sessions: "lockd ls",
-// "show", "why", "watch", "jobs", "history", "top", "leader", "check-token" and "session".
+// Package inspectcmd implements the commands that read locks, jobs, sessions and pools: "lockd ls",
+// "show", "why", "watch", "jobs", "history", "top", "leader", "check-token", "session" and "pool".
 package inspectcmd

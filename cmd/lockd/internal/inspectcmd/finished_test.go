@@ -144,7 +144,7 @@ func TestWhyAcceptsLongLeadership(t *testing.T) {
 	leader.Since, leader.Origin.Candidate = 100*time.Hour, true
 	e := explanationWith(leader)
 	e.Holds, e.Lock.Waiting, e.Lock.Waiters = 20, 1, []client.Waiter{{Origin: leader.Origin}}
-	out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
+	out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}, noShard) })
 	if !strings.Contains(out, "standbys") || regexp.MustCompile(`hung|longer|lockd break`).MatchString(out) {
 		t.Errorf("want a healthy election, got:\n%s", out)
 	}

@@ -57,7 +57,7 @@ func TestWhyAndBreakDescribeKeys(t *testing.T) {
 		} {
 			e := explanationWith(incident.holder)
 			e.Left = incident.holder.Left
-			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
+			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}, noShard) })
 			clitest.CheckWidth(t, out)
 			fmt.Fprintf(&all, "-- %s --\n%s\nbreak: %s\n", incident.name, out,
 				strings.Join(lockview.ExplainBreak(e.Lock.Name, incident.holder, 30*s, 0), "\nbreak: "))

@@ -42,6 +42,8 @@ func (c *cmdContext) listPrefix() (string, error) {
 	switch args := c.PositionalArgs(); {
 	case len(args) == 0:
 		return c.Flags.String("prefix"), nil
+	case len(args) > 1:
+		return "", c.UnexpectedArg(args[1], "")
 	case c.Flags.IsSet("prefix"):
 		return "", c.UsageErrorf("PREFIX and --prefix cannot be combined")
 	default:
@@ -97,7 +99,8 @@ break is pending. The key of a Redis or Kubernetes client is listed as a lease,
 with ",no-expiry" if it lasts until it is deleted. A finished job in its minimum
 hold time has a status such as "finished,failed,free-in-4m". A terminal narrower
 than 120 columns omits KIND, TOKEN and "finished,", and shows a semaphore's HELD
-as holders/slots.
+as holders/slots. The holders of a pool are its members, and its items are
+listed as locks while they are in use.
 
 --host, --holder and --older-than filter by holder: a lock is listed only if one
 of its holders matches all the filters that you set. If several holders of a
@@ -128,11 +131,6 @@ func (c *cmdContext) listFilters() (options []client.ReadOption) {
 }
 
 func runLs(ctx context.Context, c *cmdContext) error {
-	if c.Flags.Args().Present() {
-		if _, err := c.Args("PREFIX"); err != nil {
-			return err
-		}
-	}
 	prefix, err := c.listPrefix()
 	if err != nil {
 		return err
@@ -192,7 +190,11 @@ func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add fun
 		l = c.NewList("name", "KIND", "HELD", "WAITING", "TOKEN", "AGE", "STATUS", "holder")
 		add = func(s client.Summary) error {
 			age, status, holder := c.holderCells(s)
-			return l.Add(apitypes.NewListedLock(s), s.Name, lockview.FormatKind(s.Slots), strconv.Itoa(s.Held),
+			kind := lockview.FormatKind(s.Slots)
+			if s.IsPool {
+				kind = "pool"
+			}
+			return l.Add(apitypes.NewListedLock(s), s.Name, kind, strconv.Itoa(s.Held),
 				strconv.Itoa(s.Waiting), strconv.FormatUint(s.Newest, 10), age, status, holder)
 		}
 	}
@@ -202,8 +204,12 @@ func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add fun
 
 // holderCells returns the table cells that describe the holder of a listed lock.
 func (c *cmdContext) holderCells(s client.Summary) (age, status, holder string) {
+	holder = output.OrDash(s.Holder.Identity)
+	if s.IsPool {
+		holder = "(pool, " + output.Plural(s.Held, "member", "members") + ")"
+	}
 	if !s.HasHolder {
-		return "-", "-", "-"
+		return "-", "-", holder
 	}
 	status = s.Liveness.State.String()
 	if s.Retained != client.EndUnknown {
@@ -214,7 +220,7 @@ func (c *cmdContext) holderCells(s client.Summary) (age, status, holder string) 
 	if s.Breaking {
 		status += ",breaking"
 	}
-	return textvalue.ApproxDuration(s.HeldFor), status, output.OrDash(s.Holder.Identity)
+	return textvalue.ApproxDuration(s.HeldFor), status, holder
 }
 
 // retainedStatus returns the STATUS of a hold that remains only for its minimum hold time. Like

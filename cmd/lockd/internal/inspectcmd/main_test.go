@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/lockadmincmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 )
 
 func TestMain(m *testing.M) { clitest.Main(m, commands) }
@@ -50,3 +51,6 @@ func captureOutput(asJSON bool, f func(*cmdContext) error) (string, error) {
 	err := f(c)
 	return out.String(), err
 }
+
+// noShard is the argument for a lock that is not an item of a pool.
+var noShard lockview.Shard

@@ -116,18 +116,20 @@ func waitForQuit(ctx context.Context, keys *output.Keyboard, wait time.Duration)
 	return false
 }
 
-// describeTopHolders describes the holder of each lock. The report does not mark the holds of
-// finished jobs, so it reads the locks from the node's local state.
+// describeTopHolders describes the holder of each lock. The report does not mark pools or the
+// holds of finished jobs, so it reads the locks from the node's local state.
 func (c *cmdContext) describeTopHolders(ctx context.Context, cl *client.Client, t client.Top) []string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	holders := make([]string, len(t.Locks))
 	for i, l := range t.Locks {
-		if l.Held == 0 {
-			continue
-		}
-		holders[i] = apitypes.DescribeHolders([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
 		info := lookUpLock(ctx, cl, l.Name, client.Stale(), client.Limit(1))
+		switch {
+		case info.Pool != nil:
+			holders[i] = apitypes.DescribePool(*info.Pool)
+		case l.Held > 0:
+			holders[i] = apitypes.DescribeHolders([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
+		}
 		if !apitypes.IsOnlyRetained(info) {
 			continue
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/proctree"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 const watchHelp = `Prints one line per event: a lock is granted or released, a client starts or
@@ -45,6 +46,11 @@ LOCKD_EVENT_HOW is the reason why a hold ended: "released", "closed" (its
 session was closed), "expired", "broken" or "handed on" (the lock was
 transferred directly to a successor, for example by "lockd lease take"). The
 hold of a job with --at-least ends only after its minimum hold time.
+
+The holders of a pool are its members, so "granted" and "ended" report that a
+member joined or left. When a queued request gets an item, it leaves the pool's
+queue with a "gave-up" event whose reason is "granted". The grant itself is an
+event of the item's lock; to see those, use --prefix POOL/.
 
 Nodes keep the last 100,000 events. A watch that falls further behind receives
 the current state instead of the events that it missed. The state starts with a
@@ -179,7 +185,8 @@ func formatEvent(e client.Event, retained *client.HoldRecord) string {
 	name := cmp.Or(formatClient(e.Person, e.Origin), "unknown client")
 	elapsed := textvalue.ApproxDuration(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", name, e.Token)
-	if e.Mode != client.ModeExclusive {
+	isMember := apitypes.IsMember(e.Mode, e.Origin)
+	if e.Mode != client.ModeExclusive && !isMember {
 		hold += ", " + e.Mode.String()
 	}
 	text := e.Name + "  "
@@ -192,6 +199,12 @@ func formatEvent(e client.Event, retained *client.HoldRecord) string {
 		text += fmt.Sprintf("finished: %s, %s", hold, strings.Join(workFacts(retained), ", "))
 	case retained != nil:
 		text += fmt.Sprintf("%s: %s, %s", e.How, hold, strings.Join(workFacts(retained), ", "))
+	case isMember && e.Kind == client.EventGranted && e.Current:
+		text += "has the member " + hold
+	case isMember && e.Kind == client.EventGranted:
+		text += "member joined: " + hold
+	case isMember && e.Kind == client.EventEnded:
+		text += fmt.Sprintf("member left (%s): %s, after %s", e.How, hold, elapsed)
 	case e.Kind == client.EventGranted && e.Current: // an existing hold, not a new grant
 		text += "held by " + hold
 	case e.Kind == client.EventGranted:
@@ -200,6 +213,8 @@ func formatEvent(e client.Event, retained *client.HoldRecord) string {
 		text += fmt.Sprintf("%s: %s, held for %s", e.How, hold, elapsed)
 	case e.Kind == client.EventWaiting:
 		text += name + " is waiting"
+	case e.Kind == client.EventGaveUp && e.Reason == wire.Granted.String():
+		text += fmt.Sprintf("%s got an item after %s", name, elapsed)
 	case e.Kind == client.EventGaveUp:
 		text += fmt.Sprintf("%s gave up after %s: %s", name, elapsed, e.Reason)
 	case e.Kind == client.EventValueSet && e.PID == 0 && e.Origin.Program == apitypes.KubernetesProgram:

@@ -39,6 +39,9 @@ come first. A hold counts as unusually long after one second and three times the
 median of at least three earlier holds, without the time that --at-least added.
 The leader of an election is exempt, because it is meant to keep its lock.
 
+For a pool, the command explains a request for any item. A shard is never
+unusually long, but is reported if it does not stop when it has to move.
+
 The command also reports a previous run that failed or was interrupted. For a
 free lock, it reports a last hold that expired or was broken in the past 24
 hours, and lists held Redis keys that add a prefix to NAME.
@@ -66,11 +69,8 @@ lockd why gpu -o json`,
 }
 
 func runWhy(ctx context.Context, c *cmdContext) error {
-	args, err := c.Args("NAME")
+	name, err := c.nameArg()
 	if err != nil {
-		return err
-	}
-	if err := c.CheckLockNames(args[0]); err != nil {
 		return err
 	}
 	switch slots := c.Flags.Int("slots"); {
@@ -84,10 +84,14 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		if c.Flags.Bool("stale") {
 			explain = cl.ExplainStale
 		}
-		w, err := explain(ctx, args[0], command.LockOptions(c.Flags)...)
-		// If the lock is a semaphore and no mode was chosen, explain a request for a slot.
-		if err == nil && w.Obstacle == client.ObstacleKind && !c.Flags.IsSet("slots") && !c.Flags.IsSet("shared") {
-			w, err = explain(ctx, args[0], client.Slots(w.Lock.Slots))
+		w, err := explain(ctx, name, command.LockOptions(c.Flags)...)
+		// If no mode was chosen, explain the request that fits the lock: one for an item or a slot.
+		switch {
+		case err != nil || w.Obstacle != client.ObstacleKind || c.Flags.IsSet("slots") || c.Flags.IsSet("shared"):
+		case w.Lock.Pool != nil:
+			return c.printExplanation(apitypes.ForAnyItem(w), jobRow{}, lockview.Shard{})
+		default:
+			w, err = explain(ctx, name, client.Slots(w.Lock.Slots))
 			if err == nil && !c.JSON && w.Obstacle == client.ObstacleNone && w.Lock.Slots > 0 {
 				return c.printAvailableSemaphore(ctx, cl, w)
 			}
@@ -95,14 +99,14 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		err = c.printExplanation(w, c.lookUpJob(ctx, cl, args[0]))
+		err = c.printExplanation(w, c.lookUpJob(ctx, cl, name), c.lookUpShard(ctx, cl, w.Lock))
 		if err != nil || c.JSON || w.Obstacle != client.ObstacleNone || w.Lock.Held > 0 {
 			return err
 		}
-		if err := c.printPrefixedKeys(ctx, cl, args[0]); err != nil {
+		if err := c.printPrefixedKeys(ctx, cl, name); err != nil {
 			return err
 		}
-		return c.printPreviousHold(ctx, cl, args[0])
+		return c.printPreviousHold(ctx, cl, name)
 	})
 }
 
@@ -129,7 +133,7 @@ func (c *cmdContext) queryWithStaleHint(ctx context.Context, f func(context.Cont
 
 // printExplanation prints the result of "lockd why". Scripts can rely on the first line, and on the
 // expected wait in the second, so those lines are wrapped only on a terminal.
-func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
+func (c *cmdContext) printExplanation(e client.Explanation, job jobRow, shard lockview.Shard) error {
 	if c.JSON {
 		out := struct {
 			apitypes.Explanation
@@ -145,6 +149,10 @@ func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 		text = output.WrapText(text, width)
 	}
 	text += "\n"
+	if e.Lock.Pool != nil {
+		_, err := fmt.Fprint(c.Stdout, text, formatPoolAdvice(*e.Lock.Pool, width))
+		return err
+	}
 	isElection := len(e.Lock.Holders) == 1 && classifyHolder(e, job, e.Lock.Holders[0]) == holderLeader
 	if e.Holds > 0 && !isElection {
 		text += "expected wait: " + lockview.FormatEstimate(e) + "\n"
@@ -154,10 +162,10 @@ func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 	case e.Obstacle == client.ObstacleQueue && len(e.Lock.Waiters) > 0:
 		text += "\n" + lockview.FormatWaiterDetails(e.Lock.Waiters[0], 1, width)
 		if slices.ContainsFunc(e.Lock.Holders, func(h client.Holder) bool { return blocksOwnSession(e.Lock, h) }) {
-			text += formatBlockers(e, job, width)
+			text += formatBlockers(e, job, shard, width)
 		}
 	case e.Obstacle != client.ObstacleNone && e.Obstacle != client.ObstacleRestore && len(e.Lock.Holders) > 0:
-		text += formatBlockers(e, job, width)
+		text += formatBlockers(e, job, shard, width)
 	}
 	if e.Obstacle != client.ObstacleNone || e.Lock.Held > 0 { // see printPreviousHold for a free lock
 		text += output.Paragraph(lockview.DescribeUnfinishedRun(e.Lock))
@@ -172,7 +180,7 @@ func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 }
 
 // formatBlockers describes the holders that are most likely to be stuck, each with the next step.
-func formatBlockers(e client.Explanation, job jobRow, width int) string {
+func formatBlockers(e client.Explanation, job jobRow, shard lockview.Shard, width int) string {
 	holders := slices.Clone(e.Lock.Holders)
 	slices.SortStableFunc(holders, func(a, b client.Holder) int {
 		return cmp.Compare(classifyHolder(e, job, a), classifyHolder(e, job, b))
@@ -186,8 +194,11 @@ func formatBlockers(e client.Explanation, job jobRow, width int) string {
 			details.Add("history", formatTypicalHold(e, h))
 		}
 		advice, command := advise(e, job, h)
+		if shard.Pool != "" && classifyHolder(e, job, h) == holderLeader {
+			advice, command = adviseOnShard(e.Lock.Name, shard, h)
+		}
 		fmt.Fprintf(&b, "\n%s%s\n%s\n",
-			lockview.FormatHolderDetails(h, width), details.Text.String(), output.WrapText(advice, width))
+			lockview.FormatHolderDetails(h, shard, width), details.Text.String(), output.WrapText(advice, width))
 		if command != "" {
 			fmt.Fprintf(&b, "  %s\n", output.Sanitize(command))
 		}

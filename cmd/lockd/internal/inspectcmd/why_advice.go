@@ -32,7 +32,7 @@ const (
 	holderUnknown
 	holderActiveLease
 	holderHealthy
-	holderLeader   // the connected leader of an election
+	holderLeader   // the connected leader of an election, or owner of a shard
 	holderRetained // remains only for its minimum hold time
 	holderEnded    // remains only for its lock-delay
 )
@@ -160,6 +160,10 @@ func advise(e client.Explanation, job jobRow, h client.Holder) (advice, command 
 			"(--after), so that it does not run again too soon. No action is needed: the hold ends in " +
 			textvalue.ApproxDuration(h.Left) + ".", ""
 	case holderEnded:
+	}
+	if apitypes.AwaitsRestart(h) {
+		return "The work under this shard has ended by itself, so the pool restarts it after a short delay. If that " +
+			"happens repeatedly, check the outcomes:", output.FormatCommand("history", e.Lock.Name)
 	}
 	return "The hold has ended. No action is needed: the lock is available after the lock-delay.", ""
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 )
 
@@ -24,7 +25,7 @@ func (c *cmdContext) printAvailableSemaphore(ctx context.Context, cl *client.Cli
 	note := "\n" + output.WrapText("The lock is a semaphore, so exclusive and shared requests fail. "+
 		"To Redis and Kubernetes clients, it appears to be held.", c.TextWidth()) + "\n"
 	if e.Lock.Held > 0 {
-		if err := c.printExplanation(e, job); err != nil {
+		if err := c.printExplanation(e, job, lockview.Shard{}); err != nil {
 			return err
 		}
 		_, err := fmt.Fprint(c.Stdout, note)

@@ -112,7 +112,7 @@ func TestWhyDistinguishesIncidents(t *testing.T) {
 			if h.Ended != client.EndUnknown {
 				e.Obstacle, e.Left = client.ObstacleDelay, h.Left
 			}
-			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
+			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}, noShard) })
 			_, details, _ := strings.Cut(out, "\n") // the first line is wrapped only on a terminal
 			clitest.CheckWidth(t, details)
 			all.WriteString("-- " + incident.name + " --\n" + out)
@@ -131,7 +131,7 @@ func TestWhyListsStuckHoldersFirst(t *testing.T) {
 	dead := sampleHolder()
 	dead.Identity, dead.Liveness.State = "dead", client.LivenessDisconnected
 	e := explanationWith(sampleHolder(), sampleHolder(), sampleHolder(), sampleHolder(), dead)
-	out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
+	out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}, noShard) })
 	if !strings.HasPrefix(strings.Split(out, "\n")[2], "holder dead ") || !strings.Contains(out, "2 more holders") {
 		t.Errorf("want the disconnected holder first and two holders omitted, got:\n%s", out)
 	}
@@ -204,8 +204,8 @@ func TestClientTextIsInertInWhyAndShow(t *testing.T) {
 	queued.Obstacle = client.ObstacleQueue
 	for name, printResult := range map[string]func(*cmdContext) error{
 		"show":       func(c *cmdContext) error { return lockview.PrintLock(&c.Printer, held.Lock) },
-		"why held":   func(c *cmdContext) error { return c.printExplanation(held, jobRow{}) },
-		"why queued": func(c *cmdContext) error { return c.printExplanation(queued, jobRow{}) },
+		"why held":   func(c *cmdContext) error { return c.printExplanation(held, jobRow{}, noShard) },
+		"why queued": func(c *cmdContext) error { return c.printExplanation(queued, jobRow{}, noShard) },
 	} {
 		for _, asJSON := range []bool{false, true} {
 			out := mustCapture(t, asJSON, printResult)
@@ -394,7 +394,7 @@ func TestWhyReportsClientThatMayWaitForItself(t *testing.T) {
 			e.Lock.Holders = append(e.Lock.Holders, client.Holder{Session: other, Mode: test.mode})
 		}
 		for _, e.Obstacle = range []client.Obstacle{client.ObstacleHeld, client.ObstacleQueue} {
-			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
+			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}, noShard) })
 			if strings.Contains(out, "itself") != test.want {
 				t.Errorf("%s: want the diagnosis: %t, got:\n%s", name, test.want, out)
 			}

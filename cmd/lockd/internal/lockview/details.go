@@ -54,10 +54,13 @@ func (b *DetailBlock) addNames(names []string) {
 	}
 }
 
-// FormatHolderDetails describes a holder in lines of at most width columns.
-func FormatHolderDetails(h client.Holder, width int) string {
-	b := DetailBlock{Width: width}
-	fmt.Fprintf(&b.Text, "holder %s (token %d)\n", output.Sanitize(output.OrDash(h.Identity)), h.Token)
+// FormatHolderDetails describes a holder in lines of at most width columns. The shard may be zero.
+func FormatHolderDetails(h client.Holder, shard Shard, width int) string {
+	b, noun, isMember := DetailBlock{Width: width}, "holder", apitypes.IsMember(h.Mode, h.Origin)
+	if isMember {
+		noun = "member"
+	}
+	fmt.Fprintf(&b.Text, "%s %s (token %d)\n", noun, output.Sanitize(output.OrDash(h.Identity)), h.Token)
 	b.Add("liveness", apitypes.DescribeHolderLiveness(h))
 	if h.Result.Message != "" {
 		b.Add("message", strconv.Quote(h.Result.Message))
@@ -67,8 +70,17 @@ func FormatHolderDetails(h client.Holder, width int) string {
 	} else if h.Worked > 0 {
 		b.Add("worked", textvalue.ApproxDuration(h.Worked))
 	}
-	if h.Origin.Candidate && h.Ended == client.EndUnknown && h.Retained == client.EndUnknown {
+	switch {
+	case shard.Pool != "":
+		b.Add("shard", fmt.Sprintf("%q of the pool %q, %s", shard.Name, shard.Pool, shard.State))
+	case h.Origin.Candidate && !isMember && h.Ended == client.EndUnknown && h.Retained == client.EndUnknown:
 		b.Add("election", "leader")
+	}
+	if h.Shards > 0 {
+		b.Add("shards", strconv.Itoa(h.Shards))
+	}
+	if h.PoolCount > 0 {
+		b.Add("granted", "by a pool with a count of "+strconv.Itoa(h.PoolCount))
 	}
 	if h.Broken != nil {
 		b.Add("break", formatPendingBreak(h.Broken))

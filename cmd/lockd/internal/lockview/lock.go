@@ -15,29 +15,16 @@ import (
 // MaxListed is the maximum number of holders, and of waiters, to request for one lock.
 const MaxListed = 1000
 
-// PrintLock prints the holders and the waiters of a lock.
-func PrintLock(p *output.Printer, info client.LockInfo) error {
+// PrintLock prints the holders and the waiters of a lock. The holders of a pool are its members.
+func PrintLock(p *output.Printer, info client.LockInfo) error { return PrintShard(p, info, Shard{}) }
+
+// PrintShard is like [PrintLock], for a lock whose holder may be the given shard.
+func PrintShard(p *output.Printer, info client.LockInfo, shard Shard) error {
 	if p.JSON {
 		return p.PrintJSON(apitypes.NewLock(info))
 	}
-	fmt.Fprintf(p.Stdout, "%s: %s, %d held, %d waiting\nnewest token %d",
-		output.FormatValue([]byte(info.Name)), FormatKind(info.Slots), info.Held, info.Waiting, info.Newest)
-	if info.Last.How != client.EndUnknown {
-		fmt.Fprintf(p.Stdout, "; last end reason: %s", info.Last.How)
-	}
-	fmt.Fprintln(p.Stdout)
-	if len(info.Holders) > 0 {
-		l := p.NewList("holder", "MODE", "TOKEN", "HELD", "ends", "value")
-		for _, h := range info.Holders {
-			if err := l.Add(nil, h.Identity, h.Mode.String(), strconv.FormatUint(h.Token, 10),
-				textvalue.ApproxDuration(h.Since), formatHoldEnd(h), formatHoldValue(h)); err != nil {
-				return err
-			}
-		}
-		fmt.Fprintln(p.Stdout)
-		if err := l.Flush(); err != nil {
-			return err
-		}
+	if err := printHolders(p, info); err != nil {
+		return err
 	}
 	if err := printWaiters(p, info.Waiters); err != nil {
 		return err
@@ -45,13 +32,38 @@ func PrintLock(p *output.Printer, info client.LockInfo) error {
 	var details strings.Builder
 	width := p.TextWidth()
 	for _, h := range info.Holders {
-		details.WriteString("\n" + FormatHolderDetails(h, width))
+		details.WriteString("\n" + FormatHolderDetails(h, shard, width))
 	}
 	for n, w := range info.Waiters {
 		details.WriteString("\n" + FormatWaiterDetails(w, n+1, width))
 	}
-	_, err := fmt.Fprint(p.Stdout, details.String(), output.Paragraph(DescribeUnfinishedRun(info)))
+	note := DescribeUnfinishedRun(info)
+	if info.Pool != nil && info.Pool.Size > 0 {
+		note = "To list the items, run:\n  " + output.Sanitize(output.FormatCommand("pool show", info.Name))
+	}
+	_, err := fmt.Fprint(p.Stdout, details.String(), output.Paragraph(note))
 	return err
+}
+
+// printHolders prints the status of a lock and a table of its holders.
+func printHolders(p *output.Printer, info client.LockInfo) error {
+	if info.Pool != nil {
+		return printMembers(p, *info.Pool, info.Holders)
+	}
+	fmt.Fprintf(p.Stdout, "%s: %s, %d held, %d waiting\nnewest token %d",
+		output.FormatValue([]byte(info.Name)), FormatKind(info.Slots), info.Held, info.Waiting, info.Newest)
+	if info.Last.How != client.EndUnknown {
+		fmt.Fprintf(p.Stdout, "; last end reason: %s", info.Last.How)
+	}
+	fmt.Fprintln(p.Stdout)
+	rows := make([][]string, len(info.Holders))
+	for i, h := range info.Holders {
+		rows[i] = []string{
+			h.Identity, h.Mode.String(), strconv.FormatUint(h.Token, 10), textvalue.ApproxDuration(h.Since),
+			formatHoldEnd(h), formatHoldValue(h),
+		}
+	}
+	return printTable(p, []string{"holder", "MODE", "TOKEN", "HELD", "ends", "value"}, rows)
 }
 
 func printWaiters(p *output.Printer, waiters []client.Waiter) error {
@@ -85,6 +97,8 @@ func formatHoldEnd(h client.Holder) string {
 		key = "restored key"
 	}
 	switch {
+	case apitypes.AwaitsRestart(h):
+		return apitypes.DescribeHolderLiveness(h)
 	case h.Ended != client.EndUnknown:
 		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, textvalue.ApproxDuration(h.Left))
 	case h.Retained != client.EndUnknown:
