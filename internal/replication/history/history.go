@@ -87,13 +87,17 @@ func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 	}
 }
 
-// endWait records a wait that has failed. A standby alone creates no statistics, because thousands
-// of jobs would displace those of the contended locks.
+// endWait records a wait that has failed, or has got an item of a pool. A standby alone creates no
+// statistics, because thousands of jobs would displace those of the contended locks.
 func (l *Log) endWait(e *locktable.Event, now time.Duration, t Table) {
 	waiting := t.Queued(e.Name)
 	switch {
 	case !wasStandby(e):
-		l.setWaiting(e.Name, now, waiting, t).addWait(e.At - e.Since)
+		stats := l.setWaiting(e.Name, now, waiting, t)
+		stats.addWait(e.At - e.Since)
+		if !e.IsFailedWait() {
+			stats.addGrant(now)
+		}
 	case waiting > 0 || l.waits.byName[e.Name] != nil:
 		l.setWaiting(e.Name, now, waiting, t)
 	}

@@ -114,6 +114,7 @@ func shardsMove(fx *fixture) {
 	secondID, _ := second.startShards(0)
 	fx.await("the move", disconnected)
 	moving := first.next(firstID, "stopping")
+	first.release(first.call(lock("barrier"))) // a premature release would be applied by now
 	checkEqual(fx, "holder of a stopping shard", fx.holder("p/"+moving.Item).Token, moving.Token)
 	first.call(Request{Op: "finish", TargetID: firstID, Token: moving.Token})
 	checkEqual(fx, "moved item", second.next(secondID, "entered").Item, moving.Item)
@@ -141,8 +142,15 @@ func failedShardMoves(fx *fixture) {
 	firstID, shards := first.startShards(1)
 	first.call(Request{Op: "finish", TargetID: firstID, Token: shards[0].Token})
 	restarted := first.next(firstID, "entered")
+	var isQueued atomic.Bool
+	second.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+		if r, ok := m.(*wire.Reply); ok && r.Outcome.Code == wire.Queued {
+			isQueued.Store(true)
+		}
+		return m
+	})
 	secondID, _ := second.startShards(0)
-	fx.awaitLock("p", 2, 0)
+	fx.await("a request of the second member", isQueued.Load)
 	first.call(Request{Op: "finish", TargetID: firstID, Token: restarted.Token, Fail: true})
 	first.awaitWarning("p/0")
 	second.next(secondID, "entered")

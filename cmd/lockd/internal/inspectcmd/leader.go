@@ -67,7 +67,10 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 		l, err := cl.Leader(ctx, args[0], c.readOptions()...)
 		if errors.Is(err, client.ErrNoLeader) {
 			err = fmt.Errorf("election %q has no leader", args[0])
-			if info := lookUpLock(ctx, cl, args[0], c.readOptions()...); apitypes.IsOnlyRetained(info) {
+			switch info := lookUpLock(ctx, cl, args[0], c.readOptions()...); {
+			case info.Pool != nil:
+				err = fmt.Errorf("%q is a pool; name one of its shards as POOL/ITEM", args[0])
+			case apitypes.IsOnlyRetained(info):
 				err = fmt.Errorf("%w: %s", err, describeFinished(info.Holders[0]))
 			}
 			return &exit.Error{Code: exit.Failure, Err: err}
