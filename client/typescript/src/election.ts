@@ -1,6 +1,7 @@
-import { backoff, ignore, onAbort, Scope, sleep } from "./abort.js";
+import { backoff, ignore, onAbort, Scope, type Signal, sleep } from "./abort.js";
 import { Acquisition } from "./acquire.js";
 import type { Context } from "./context.js";
+import { inheritedDeadlines } from "./deadlines.js";
 import type { Duration } from "./duration.js";
 import { hasCode, messageOf, YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
@@ -12,8 +13,8 @@ import { warn } from "./warnings.js";
 import type { WatchEvent } from "./watch.js";
 import { Type } from "./wire.js";
 
-/** A leadership that lasts at least this many milliseconds resets the campaign backoff. */
-const STABLE_LEADERSHIP = 10_000;
+/** A leadership or membership that lasts at least this many milliseconds resets the backoff. */
+export const STABLE_TERM = 10_000;
 /** The range of the interval at which a leader checks for a candidate with a higher priority. */
 const MIN_YIELD_POLL = 1000;
 const MAX_YIELD_POLL = 10_000;
@@ -130,7 +131,7 @@ async function* terms(context: Context, name: string, options: CampaignOptions):
         if (lock.isOverLimit) warn("LOCKD_TIME_LIMIT", `the leadership of ${name} has ended: ${lock.result?.message}`);
       }
       termOptions = lock.isOverLimit ? { ...options, priority: 0 } : options;
-      if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
+      if (context.clock.now() - startTime >= STABLE_TERM) attempt = 0;
       await pause(attempt, options, draining);
     }
   } catch (error) {
@@ -144,14 +145,22 @@ async function elect(context: Context, name: string, options: CampaignOptions): 
     try {
       return await new Acquisition(context, name, options, { isCandidate: true }).lock();
     } catch (error) {
-      if (!hasCode(error, "lost", "broken")) throw error;
+      if (!hasCode(error, "lost", "broken") || limitsOf(options).some((limit) => limit.aborted)) throw error;
     }
     await pause(attempt, options, context.lifecycle.draining);
   }
 }
 
+/**
+ * Returns the signals that end a call. Their reason must not cause a retry, even if it is the loss of
+ * another lock.
+ */
+export function limitsOf({ signal, deadline }: CampaignOptions): Signal[] {
+  return [signal, deadline, ...inheritedDeadlines()].filter((limit) => limit !== undefined);
+}
+
 /** Waits before the next request, which reports an abort. It rejects at a shutdown. */
-async function pause(attempt: number, { signal, deadline }: CampaignOptions, draining: Scope): Promise<void> {
+export async function pause(attempt: number, { signal, deadline }: CampaignOptions, draining: Scope): Promise<void> {
   using limit = new Scope(signal, deadline);
   using stop = new Scope(limit, draining);
   await sleep(backoff(attempt), stop).catch((error: unknown) => {
