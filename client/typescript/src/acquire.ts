@@ -3,7 +3,16 @@ import { ignore, onAnyAbort, type Scope, type Signal } from "./abort.js";
 import type { Attempt, CallTimeout, Context } from "./context.js";
 import { inheritedDeadlines } from "./deadlines.js";
 import type { Duration } from "./duration.js";
-import { abortError, deadlineError, type ErrorKind, hasCode, LockdError, messageOf, wireError } from "./errors.js";
+import {
+  abortError,
+  deadlineError,
+  type ErrorKind,
+  hasCode,
+  LockdError,
+  LockLostError,
+  messageOf,
+  wireError,
+} from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { type Lease, newLease, releaseOrphan } from "./lease.js";
 import { type Owner, SessionLock } from "./lock.js";
@@ -12,7 +21,7 @@ import { warnIfUnreceived, watchOwnHandle } from "./lock-warnings.js";
 import { releaseRetained, releaseUnclaimed } from "./min-hold.js";
 import type { Value } from "./msgpack.js";
 import { Nesting } from "./nesting.js";
-import { jobOptionList } from "./option-list.js";
+import { ANY_ITEM, JOIN, jobOptionList, memberOptionList } from "./option-list.js";
 import { OVERLOAD_MESSAGE } from "./pacer.js";
 import { callLater, startTimer, stopTimer } from "./real-time.js";
 import { ScheduledRun } from "./scheduled-run.js";
@@ -34,6 +43,25 @@ const INSPECTION_INTERVAL = 25;
 /** The interval is longer by that time for each this many pending requests, which bounds the cost. */
 const REQUESTS_PER_INTERVAL = 10;
 
+/** The member of a pool for which a request acquires a shard. */
+export interface Member {
+  /** The token of the membership. */
+  readonly token: number;
+  /** Aborts when the member leaves the pool. */
+  readonly left: Scope;
+  /** Stops the shard with the token, whose grant may not have arrived yet. */
+  move(token: number): void;
+}
+
+/** Describes the call that makes a request. */
+interface Role {
+  isCandidate?: boolean;
+  isBlock?: boolean;
+  /** Whether the request is for the membership of a pool. */
+  isJoin?: boolean;
+  member?: Member;
+}
+
 /** A request for a lock or lease. If the session is lost, it is retried in a new session. */
 export class Acquisition {
   readonly #context: Context;
@@ -45,6 +73,9 @@ export class Acquisition {
   readonly #isCandidate: boolean;
   /** Whether `withLock` receives the lock. */
   readonly #isBlock: boolean;
+  readonly #member: Member | undefined;
+  /** The option list of a request for a pool. It is undefined for any other request. */
+  readonly #poolOptions: readonly Value[] | undefined;
   /** Resolves when the background releases that preceded this request have finished. */
   readonly #earlierReleases: Promise<unknown> | undefined;
   #span: WaitSpan | undefined;
@@ -66,13 +97,17 @@ export class Acquisition {
     context: Context,
     names: string | readonly string[],
     options: LockOptions,
-    { isCandidate = false, isBlock = false }: { isCandidate?: boolean; isBlock?: boolean } = {},
+    { isCandidate = false, isBlock = false, isJoin = false, member }: Role = {},
   ) {
     this.#context = context;
     this.#names = checkNames(names);
     this.#options = options;
     this.#isCandidate = isCandidate;
     this.#isBlock = isBlock;
+    this.#member = member;
+    if (member) this.#poolOptions = memberOptionList(member.token);
+    else if (isJoin) this.#poolOptions = JOIN;
+    else if (options.anyItem) this.#poolOptions = ANY_ITEM;
     this.#failed = options.prepare && new AbortController();
     this.#params = resolveLockParams(options, this.#names.length);
     this.#earlierReleases = context.releases.pending;
@@ -114,27 +149,32 @@ export class Acquisition {
     }
     return new SessionLock(
       this.#context,
-      this.#names,
+      this.#namesOf(grant),
       grant,
       session,
       {
         id: owner,
         mode: this.#params.mode,
         hasLockDelay: this.#params.lockDelay > 0 || Boolean(reentry?.owner.hasLockDelay),
-        limit: reentry ? reentry.owner.limit : this.#newTimeLimit(),
+        limit: reentry ? reentry.owner.limit : this.#newTimeLimit(grant),
       },
       !reentry && Boolean(this.#options.backgroundRelease),
       this.#span,
     );
   }
 
-  #newTimeLimit(): TimeLimit | undefined {
+  #namesOf({ item }: Grant): Names {
+    return item ? [`${this.#names[0]}/${item}`] : this.#names;
+  }
+
+  #newTimeLimit(grant: Grant): TimeLimit | undefined {
     const { atMost } = this.#params;
-    return atMost ? new TimeLimit(this.#context, this.#names[0], atMost) : undefined;
+    return atMost ? new TimeLimit(this.#context, this.#namesOf(grant)[0], atMost) : undefined;
   }
 
   /** Sends an Acquire for a lock that is not a re-entry, and returns its outcome. */
   #sendNewLock(session: Session, owner: number, signal: Signal): Promise<Fields> {
+    if (this.#poolOptions) return this.#sendToPool(session, owner, signal);
     const releases = this.#earlierReleases;
     const { mode, wait, priority, minHold } = this.#params;
     // To overtake a release, neither the grant nor the queue position may depend on the order.
@@ -142,6 +182,15 @@ export class Acquisition {
     const mayOvertake = isPlain && !this.#options.onQueued && this.#context.releases.followers === 0;
     if (releases && mayOvertake) return this.#overtake(session, { owner, withhold: releases }, signal);
     return this.#sendInOrder(session, { owner }, signal);
+  }
+
+  /** Is like `#sendNewLock` for a pool. The request of a member is repeated after each move. */
+  async #sendToPool(session: Session, owner: number, signal: Signal): Promise<Fields> {
+    for (;;) {
+      const outcome = await this.#sendInOrder(session, { owner }, signal);
+      if (!this.#member || outcome.number(0) !== Code.Move) return outcome;
+      this.#member.move(outcome.number(1));
+    }
   }
 
   /**
@@ -176,7 +225,8 @@ export class Acquisition {
       });
       // A repeated grant has no slot number if its lease has ended. A renewal reports the cause.
       const hasEnded = this.#params.mode === "slot" && grant.slot === undefined;
-      const lease = await newLease(this.#context, this.#names, grant, id, ttl, hasEnded ? -Infinity : sent, signal);
+      const names = this.#namesOf(grant);
+      const lease = await newLease(this.#context, names, grant, id, ttl, hasEnded ? -Infinity : sent, signal);
       lease.lockDelay = this.#params.lockDelay;
       return lease;
     });
@@ -242,7 +292,9 @@ export class Acquisition {
       this.#timeout,
     );
     const nesting = this.#nesting;
-    const limits = [deadline, parent?.signal, ...inheritedDeadlines()].filter((limit) => limit !== undefined);
+    const limits = [deadline, parent?.signal, this.#member?.left, ...inheritedDeadlines()].filter(
+      (limit) => limit !== undefined,
+    );
     using _ = limits[0] && onAnyAbort(limits, (reason) => scope.abort(this.#deadlineError(reason)));
     const { draining } = context.lifecycle;
     if (draining.aborted) await this.#abortUnlessNested(scope);
@@ -378,7 +430,7 @@ export class Acquisition {
   #send(session: Session, request: Request, signal: Signal): Promise<Fields> {
     const { owner, noWait, withhold, onSend, leaseId = NO_ID, leaseTTL = 0 } = request;
     const { mode, slots, count, priority, value, lockDelay, minHold, wait, job } = this.#params;
-    const options = job ? jobOptionList(job) : null;
+    const options = this.#poolOptions ?? (job ? jobOptionList(job) : null);
     const { reentrant, parent } = this.#options;
     const trace = this.#span?.trace;
     // A hold without metadata inherits the metadata of its session.
@@ -416,7 +468,10 @@ export class Acquisition {
   /** Throws if the outcome is not a grant. */
   #readGrant(session: Session, outcome: Fields): Grant {
     this.#span?.answered(session, readBlockers(outcome));
-    return readGrant(checkOutcome(outcome, ...this.#names));
+    const grant = readGrant(checkOutcome(outcome, ...this.#names));
+    if (this.#poolOptions && this.#poolOptions !== JOIN && !grant.item)
+      throw new LockLostError(`${this.#names[0]}: the item was lost before its grant arrived`);
+    return grant;
   }
 
   #remainingWait(): number | bigint {
@@ -442,8 +497,9 @@ export class Acquisition {
     this.#queuedIn = session;
     if (isRepeated) return;
     if (this.#nesting.needsInspection) this.#wake?.();
-    // Another holder can free a slot.
-    const mayHang = this.#params.wait === Infinity && this.#params.mode !== "slot" && !this.#isCandidate;
+    // Another holder can free a slot or an item.
+    const isDivided = this.#params.mode === "slot" || this.#poolOptions !== undefined;
+    const mayHang = this.#params.wait === Infinity && !isDivided && !this.#isCandidate;
     if (mayHang) this.#warningTimer = watchOwnHandle(this.#names, this.#context.lifecycle.locks);
     callLater(() => this.#options.onQueued?.(ahead));
     this.#span?.queued(ahead, async () => {

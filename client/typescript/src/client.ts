@@ -21,6 +21,8 @@ import {
 import { type Lock, SessionLock } from "./lock.js";
 import type { LeaseOptions, LockOptions } from "./lock-options.js";
 import { checkOptions, type Signature, typeName } from "./options.js";
+import { deletePool, type PoolOptions, setPool } from "./pool.js";
+import { runShards, type ShardOptions } from "./shards.js";
 import * as signatures from "./signatures.js";
 import { ContextSelector } from "./testing-hook.js";
 import { checkInteger, checkLeaseTTL, checkName, checkPrefix, invalid, rejectGenerator } from "./validate.js";
@@ -245,6 +247,48 @@ export class Client implements AsyncDisposable {
     return campaign(this.#context, name, checkOptions(signatures.CAMPAIGN, options, extra));
   }
 
+  /**
+   * Creates or replaces a pool. The call has no effect if the pool is unchanged, so every replica of
+   * a program may make it. It needs the permission to break the lock of that name.
+   *
+   * A change never ends a hold. The owner of a removed shard is signaled to stop. After a change of
+   * the count, all shards stop before any starts again.
+   */
+  async setPool(name: string, options: PoolOptions, ...extra: never[]): Promise<void> {
+    await setPool(this.#context, checkName(name), checkOptions(signatures.SET_POOL, options, extra));
+  }
+
+  /**
+   * Deletes a pool, or rejects with `no-pool`. Queued requests for the pool fail, and its members
+   * stop their shards. Other holders keep their items until they release them.
+   */
+  async deletePool(name: string, options?: CallOptions, ...extra: never[]): Promise<void> {
+    await deletePool(this.#context, checkName(name), checkOptions(signatures.DELETE_POOL, options, extra));
+  }
+
+  /**
+   * Joins a pool, and runs `work` for each item that the cluster assigns to this member. `item` names
+   * the shard, and `token` fences its writes. The members are the holders of the lock with the name
+   * of the pool, so `get` lists them and `watch` follows them.
+   *
+   * The signal of a shard aborts when the shard moves or is lost, and `work` must then end promptly.
+   * A moving shard stays held until then. If `work` returns by itself, the shard starts again after
+   * a short delay. If it throws, the client emits a warning, and another member gets the shard.
+   *
+   * The client joins again after a lost session or a broken membership. The call resolves after a
+   * `shutdown`. It rejects when `signal` aborts, and with `no-pool` if the pool does not exist or is
+   * deleted. In every case, it first signals all shards and waits until their work has ended.
+   */
+  async runShards(
+    pool: string,
+    work: (shard: Lock) => unknown,
+    options?: ShardOptions,
+    ...extra: never[]
+  ): Promise<void> {
+    checkWork(signatures.RUN_SHARDS, work);
+    await runShards(this.#context, checkName(pool), work, checkOptions(signatures.RUN_SHARDS, options, extra));
+  }
+
   /** Returns the leader of an election, or undefined if there is no leader. */
   async leader(name: string, options?: GetOptions, ...extra: never[]): Promise<Holder | undefined> {
     const info = await this.get(name, checkOptions(signatures.LEADER, options, extra));
@@ -321,9 +365,9 @@ export class Client implements AsyncDisposable {
 
   /**
    * Lets running work finish, and then closes the client. New and queued acquisitions reject with
-   * `closed` unless they are nested in an open hold, and leaders are signaled to stop. The call
-   * resolves to true if all locks were released in time. It does not wait for leases, nor for a
-   * function of `withLock`, `runOnce` or `lead` that awaits it.
+   * `closed` unless they are nested in an open hold, and leaders and shards are signaled to stop.
+   * The call resolves to true if all locks were released in time. It does not wait for leases, nor
+   * for a function of `withLock`, `runOnce`, `lead` or `runShards` that awaits it.
    *
    * After the timeout, the remaining locks are signaled and get one more second. Each stays held
    * until the application releases it, the process ends or the session expires.

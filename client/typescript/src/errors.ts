@@ -24,6 +24,7 @@ const KINDS = {
   invalid: "invalid",
   "already-held": "invalid",
   "wrong-kind": "invalid",
+  "no-pool": "invalid",
   unauthenticated: "invalid",
   forbidden: "invalid",
   tls: "invalid",
@@ -117,6 +118,15 @@ export class YieldedError extends LockdError {
   }
 }
 
+/** The work under a shard must stop, because the shard moves to another member or its pool has changed. */
+export class MovedError extends LockdError {
+  override name = "MovedError";
+
+  constructor(name: string) {
+    super("released", `${name}: the shard is moving`);
+  }
+}
+
 /**
  * Returns the reason of an aborted call's signal, after adding a `kind` to a timeout. If several calls
  * share the signal, it is `busy` only if all of them were queued.
@@ -160,6 +170,8 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   31: ["not-acquired", "the period has ended without a success, or this host's clock is behind"],
   32: ["not-acquired", "the period has not begun, so this host's clock is ahead of the node's"],
   33: ["not-acquired", "the job table is full (remove unused jobs with lockd jobs forget)"],
+  34: ["no-pool", "the pool does not exist, or has been deleted"],
+  36: ["invalid", "the pool has the maximum number of members"],
   100: ["invalid", "the request is malformed"],
   101: ["unsupported", "the node does not support this request"],
   102: ["invalid", "the request or its response is too large"],

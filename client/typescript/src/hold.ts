@@ -57,6 +57,16 @@ export interface Hold extends AsyncDisposable {
   /** The zero-based slot number, or undefined if the lock has no slots. */
   readonly slot: number | undefined;
   /**
+   * The item that `anyItem` or `runShards` has acquired, without the name of its pool. It is empty
+   * for any other lock, and can be empty for a lease that was obtained by reference.
+   */
+  readonly item: string;
+  /**
+   * The count of the pool that has granted `item`, or 0 if its items are listed. Use it to map keys
+   * to shards. All running shards of a pool have the same count.
+   */
+  readonly poolCount: number;
+  /**
    * Aborts when the hold is lost or released. `aborted` and `throwIfAborted` read the clock, so
    * they are also accurate in synchronous code.
    */
@@ -108,6 +118,8 @@ export abstract class BaseHold implements Hold {
   /** The number of waiters that remained in the queue at the time of the grant. */
   readonly behind: number;
   readonly slot: number | undefined;
+  readonly item: string;
+  readonly poolCount: number;
   readonly #context: Context;
   /** Created when the signal is first used. */
   #controller: CheckedController | undefined;
@@ -136,6 +148,8 @@ export abstract class BaseHold implements Hold {
     this.previousResult = grant.previousResult;
     this.behind = grant.behind;
     this.slot = grant.slot;
+    this.item = grant.item ?? "";
+    this.poolCount = grant.poolCount ?? 0;
   }
 
   /** Ends the hold if its deadline has expired. */

@@ -14,6 +14,7 @@ export {
   LockdError,
   LockLostError,
   MissedError,
+  MovedError,
   SkippedError,
   TimeLimitError,
   YieldedError,
@@ -22,9 +23,11 @@ export type { Hold } from "./hold.js";
 export type { Lease, ReleaseOptions } from "./lease.js";
 export type { HandOverOptions, Lock } from "./lock.js";
 export type { LeaseOptions, LockOptions } from "./lock-options.js";
+export type { PoolOptions } from "./pool.js";
 export type { Preference } from "./preference.js";
 export type { Outcome, Result, ResultOptions } from "./result.js";
 export { currentLock, type RunOnceDecorator, type RunOnceOptions, runOnce } from "./run-once.js";
+export type { ShardOptions } from "./shards.js";
 export type {
   ClientInfo,
   EndReason,

@@ -14,7 +14,7 @@ import { type Result, type ResultOptions, resultInOptions } from "./result.js";
 import { RELEASE_LEASE, RENEW, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
 import { checkBytes, checkDuration, checkLeaseTTL, checkName, DAY } from "./validate.js";
-import { checkOutcome, type Grant, readBreak, readGrant, readLeaseTokens } from "./views.js";
+import { checkOutcome, type Grant, readBreak, readGrant, readLease, readLeaseTokens } from "./views.js";
 import { Code, nanoseconds, Type } from "./wire.js";
 
 /** The options of the release of a lease. */
@@ -368,9 +368,14 @@ async function sendRelease(context: Context, ref: Ref, delay: number, options: V
   if (!releasedByEarlierAttempt) checkOutcome(outcome, name);
 }
 
-/** Releases a lease that may have been granted just as the requesting session ended. */
+/**
+ * Releases a lease that may have been granted just as the requesting session ended. If `name` is a
+ * pool, the lease has the name of an item.
+ */
 export async function releaseOrphan(context: Context, name: string, id: Buffer): Promise<void> {
   const response = await context.transport.request({ type: Type.Get, fields: () => leaseQuery(name, id) });
   const [token] = readLeaseTokens(response.fields, () => id);
-  if (token) await releaseLease(context, [name, id, token]).catch(ignore);
+  if (!token) return;
+  const [leased = name] = readLease(response.fields, token)?.names ?? [];
+  await releaseLease(context, [leased, id, token]).catch(ignore);
 }

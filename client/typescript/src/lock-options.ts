@@ -8,6 +8,16 @@ const MAX_NAMES = 64;
 const MAX_SLOTS = 1 << 20;
 const MAX_PRIORITY = 100;
 const MAX_MIN_HOLD = 30 * DAY;
+const NOT_FOR_POOLS = [
+  "shared",
+  "slots",
+  "atLeast",
+  "reentrant",
+  "prepare",
+  "every",
+  "retryFailed",
+  "expectEvery",
+] as const;
 
 /**
  * Options for acquiring a lock. `signal` aborts the wait for the grant, and shortens the wait for the
@@ -27,6 +37,13 @@ export interface LockOptions extends CallOptions, JobOptions {
   slots?: number | undefined;
   /** The number of slots to acquire. Default: 1. */
   count?: number | undefined;
+  /**
+   * Treats the name as that of a pool, and acquires any free item of it. The result is an exclusive
+   * hold of the lock POOL/ITEM. The call rejects with `no-pool` if the pool does not exist, or is
+   * deleted during the wait. The option excludes `shared`, `slots`, `atLeast`, `reentrant`, `prepare`
+   * and the options of jobs.
+   */
+  anyItem?: boolean | undefined;
   /** The queue priority, from 0 to 100. Higher priorities are granted first. */
   priority?: number | undefined;
   /** A value of up to 64 KiB that other clients can read or watch. */
@@ -96,6 +113,7 @@ export interface LockParams extends Claim {
 
 export function resolveLockParams(options: LockOptions, nameCount = 1): LockParams {
   const { wait = Infinity, lockDelay = 0, priority = 0, atLeast, shared, slots, count, value, atMost } = options;
+  if (options.anyItem) rejectPoolConflicts(options, nameCount);
   const job = resolveJobParams(options, !shared && !slots && nameCount === 1);
   if (options.reentrant && (slots || nameCount > 1)) throw invalid("reentrant", true, "one lock without slots");
   if (slots && shared) throw invalid("shared", shared, "either shared or slots");
@@ -112,6 +130,12 @@ export function resolveLockParams(options: LockOptions, nameCount = 1): LockPara
     atMost: atMost === undefined ? 0 : checkDuration("atMost", atMost, 1),
     job,
   };
+}
+
+function rejectPoolConflicts(options: LockOptions, nameCount: number): void {
+  if (nameCount > 1) throw invalid("anyItem", true, "the name of one pool");
+  const key = NOT_FOR_POOLS.find((key) => options[key] !== undefined && options[key] !== false);
+  if (key) throw invalid(key, options[key], `either ${key} or anyItem`);
 }
 
 export function checkNames(input: string | readonly string[]): Names {

@@ -104,7 +104,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     this.#session = session;
     this.#owner = owner;
     this.#inBackground = inBackground;
-    this.#span = wait?.startHold(grant.token, session);
+    this.#span = wait?.startHold(this.name, grant.token, session);
     session.addHold(this);
     if (owner.limit && this.held) owner.limit.add(this);
   }

@@ -17,6 +17,9 @@ const Tag = {
   Every: 11,
   Attempts: 12,
   Completed: 13,
+  Any: 14,
+  Join: 15,
+  Member: 16,
 } as const;
 
 /** The options of a request that ends a hold or a session as expired. */
@@ -24,6 +27,17 @@ export const LOST: readonly Value[] = [option(Tag.Lost, 1)];
 
 /** The options of a Release that undoes a grant, so that the previous hold stays visible. */
 export const UNUSED: readonly Value[] = [option(Tag.Unused, 1)];
+
+/** The options of an Acquire for any free item of a pool. */
+export const ANY_ITEM: readonly Value[] = [required(Tag.Any, 1)];
+
+/** The options of an Acquire for the membership of a pool. */
+export const JOIN: readonly Value[] = [required(Tag.Join, 1)];
+
+/** Returns the options of an Acquire for the next instruction of the member with the token. */
+export function memberOptionList(token: number): Value[] {
+  return [required(Tag.Member, token)];
+}
 
 /** Returns the options of a release. `holdSpan` is a trace context. */
 export function releaseOptionList(result: Result | undefined, holdSpan?: Buffer): Value[] {

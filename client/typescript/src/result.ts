@@ -1,7 +1,7 @@
 // The result of the work under a hold, as callers report it and as errors imply it.
 
 import type { Signal } from "./abort.js";
-import { LockLostError, YieldedError } from "./errors.js";
+import { LockLostError, MovedError, YieldedError } from "./errors.js";
 import { type Rule, type Signature, typeName, unchecked } from "./options.js";
 import { checkInteger, invalid, truncate } from "./validate.js";
 
@@ -66,7 +66,8 @@ export function resultOfError(error: unknown, signals: readonly Signal[]): Resul
 }
 
 function isInterruption(error: unknown): boolean {
-  return error instanceof LockLostError || error instanceof YieldedError || propertiesOf(error).name === "AbortError";
+  const isStop = error instanceof LockLostError || error instanceof YieldedError || error instanceof MovedError;
+  return isStop || propertiesOf(error).name === "AbortError";
 }
 
 /**

@@ -34,6 +34,7 @@ const REQUEST_HINTS: Hint[] = [
 ];
 
 const ACQUIRE_HINTS: Hint[] = [
+  { keys: /^(any|pool)$/, advice: "use anyItem" },
   { keys: /^(cron|schedule|interval|period)/, advice: "use every" },
   { keys: /timeout|wait|block|retr(y|ies)|attempts/, advice: "use wait to limit the wait, or tryLock" },
   { keys: /^(mode|exclusive|read|readonly|write)$/, advice: "use shared for a reader, and omit it for a writer" },
@@ -61,6 +62,7 @@ const ACQUIRE_RULES = {
   shared: boolean,
   slots: unchecked,
   count: unchecked,
+  anyItem: boolean,
   every: unchecked,
   attempts: unchecked,
   expectEvery: unchecked,
@@ -97,6 +99,22 @@ export const CAMPAIGN: Signature = {
 };
 
 export const LEAD: Signature = { ...CAMPAIGN, call: "lead", usage: "lead(name, work, { value })" };
+
+export const RUN_SHARDS: Signature = {
+  call: "runShards",
+  usage: "runShards(pool, work, { value })",
+  rules: { signal, value: unchecked, lockDelay: unchecked, atMost: unchecked },
+  hints: [{ keys: /^(count|items|shards|settle)$/, advice: "set it in setPool" }, ...REQUEST_HINTS],
+};
+
+export const SET_POOL: Signature = {
+  call: "setPool",
+  usage: 'setPool(name, { count: 8 }) or setPool(name, { items: ["a", "b"] })',
+  rules: { signal, count: unchecked, items: ofType("an array of strings", Array.isArray), settle: unchecked },
+  hints: CALL_HINTS,
+};
+
+export const DELETE_POOL: Signature = { call: "deletePool", rules: { signal }, hints: CALL_HINTS };
 
 export const SHUTDOWN: Signature = {
   call: "shutdown",

@@ -35,7 +35,7 @@ export interface WaitSpan {
   granted(grant: Grant): void;
   failed(error: unknown): void;
   /** Starts the span of the granted hold. Its parent is the caller's span, or else the wait span. */
-  startHold(token: number, session: TracedSession): HoldSpan | undefined;
+  startHold(name: string, token: number, session: TracedSession): HoldSpan | undefined;
 }
 
 /** The span that lasts from a grant until the end of the hold. */
@@ -149,7 +149,7 @@ class RecordedWait implements WaitSpan {
     else this.#end("error", ignore, () => markFailed(this.#recorder.api, this.#span, waitErrorType(error), error));
   }
 
-  startHold(token: number, session: TracedSession): HoldSpan | undefined {
+  startHold(name: string, token: number, session: TracedSession): HoldSpan | undefined {
     const { api } = this.#recorder;
     const { trace, context } = api;
     return isolated(() => {
@@ -157,7 +157,8 @@ class RecordedWait implements WaitSpan {
       const caller = trace.getActiveSpan()?.spanContext();
       const hasCaller = caller && trace.isSpanContextValid(caller);
       const parent = hasCaller || !this.#span ? context.active() : trace.setSpan(context.active(), this.#span);
-      const span = trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes: this.#attributes }, parent);
+      const attributes = { ...this.#attributes, "lockd.lock.name": name }; // The request may name a pool.
+      const span = trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes }, parent);
       if (span.isRecording()) span.setAttributes(grantAttributes(token, session));
       return new RecordedHold(this.#recorder, span);
     });

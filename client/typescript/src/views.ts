@@ -33,6 +33,8 @@ export interface Grant {
   /** The number of waiters that remained in the queue at the time of the grant. */
   behind: number;
   slot: number | undefined;
+  item?: string;
+  poolCount?: number;
 }
 
 /**
@@ -105,6 +107,8 @@ export interface Holder extends Waiter {
   retained?: EndReason;
   /** The result of the work under a retained hold. It is absent if it is unknown. */
   result?: Result;
+  /** Set by `get` for a member of a pool. It is the number of its shards that are not moving. */
+  shards?: number;
 }
 
 export interface LockSummary {
@@ -194,6 +198,8 @@ export function readGrant(outcome: Fields): Grant {
     previous,
     previousResult,
     slot: slot > 0 ? slot - 1 : undefined,
+    item: outcome.string(12),
+    poolCount: outcome.number(13),
   };
 }
 
@@ -271,6 +277,7 @@ export function readLockInfo(reply: Fields, withLiveness: boolean): LockInfo | u
   if (!reply.boolean(4)) return undefined;
   const epoch = wallClock() - reply.milliseconds(2);
   const lock = reply.struct(5);
+  const isPool = lock.struct(11).string(0) !== "";
   const read = (entry: Fields, value: Buffer, client: ClientInfo, liveness: Fields): Waiter => ({
     ...client,
     mode: readMode(entry.number(3)),
@@ -285,6 +292,7 @@ export function readLockInfo(reply: Fields, withLiveness: boolean): LockInfo | u
       token: holder.number(0),
       ...(holder.number(15) !== 0 && { breaking: readPendingBreak(holder, epoch) }),
       ...(holder.number(19) !== 0 && readRetained(holder)),
+      ...(isPool && { shards: holder.number(24) }),
     })),
     waiters: lock.structs(8).map((fields) => {
       const waiter = read(

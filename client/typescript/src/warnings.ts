@@ -3,11 +3,13 @@
 //   LOCKD_UNREACHABLE       No node can be reached.
 //   LOCKD_CREDENTIALS       A reload has failed, or a certificate has expired.
 //   LOCKD_IGNORED_OPTION    An environment variable appears to be misnamed, and is ignored.
-//   LOCKD_TIME_LIMIT        A leader exceeded atMost, or atMost released the lock of running work.
+//   LOCKD_TIME_LIMIT        A leader or shard exceeded atMost, or atMost released running work.
 //   LOCKD_PREPARE_FAILED    A prepare callback has thrown.
 //   LOCKD_TELEMETRY_FAILED  A span processor has thrown.
 //   LOCKD_RELEASE_FAILED    A release was not confirmed.
 //   LOCKD_LEADER_FAILED     The function of lead has thrown after a loss or a yield.
+//   LOCKD_SHARD_FAILED      The function of runShards has thrown.
+//   LOCKD_POOL_REJECTED     The cluster has rejected a request of runShards, which is retried.
 //   LOCKD_SHUTDOWN_WAITING  Holds from lock() have delayed a shutdown for 2 seconds.
 //   LOCKD_STILL_HELD        The client was closed before holds from lock() were released.
 //   LOCKD_SELF_WAIT         An unlimited request has waited 15 seconds for a hold of its own client

@@ -20,11 +20,15 @@ import { type Fields, type Message, NO_ID, Type } from "./wire.js";
 const READ_TIMEOUT = 8000;
 const MAX_OFFSET = 2n ** 64n - 1n;
 const WAIT_END_REASONS: Record<number, string> = {
+  2: "granted",
   6: "timed out",
   7: "cancelled",
+  8: "not held",
   10: "already held",
   12: "session ended",
   27: "skipped",
+  34: "no pool",
+  35: "move",
 };
 
 export interface WatchOptions extends CallOptions {

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import dns from "node:dns";
-import { once } from "node:events";
+import { addAbortListener, once } from "node:events";
 import { createInterface } from "node:readline";
 import {
   Client,
@@ -36,6 +36,7 @@ interface Request {
   value: string;
   after?: string;
   after_ms?: number;
+  any?: boolean;
   at_least_ms?: number;
   at_most_ms?: number;
   attempts?: number;
@@ -74,6 +75,7 @@ interface Request {
   reason?: string;
   reentrant?: boolean;
   retry_failed?: boolean;
+  settle_ms?: number;
   shared?: boolean;
   slots?: number;
   timeout_ms?: number;
@@ -90,6 +92,8 @@ const locks = new Map<number, Lock>();
 const leases = new Map<number, Lease>();
 /** Callbacks that end the functions of "with", "elect", "lead" and "lock" requests. */
 const finishers = new Map<number, (error?: Error) => void>();
+/** Callbacks that end the functions of "shards" requests, by token. */
+const shardFinishers = new Map<number, (error?: Error) => void>();
 const refs = new Map<number, string>();
 
 /** The connect request, which selects the hooks that block after the "block" request. */
@@ -145,6 +149,7 @@ function options(r: Request, cancel: AbortSignal): LockOptions {
     shared,
     slots,
     count,
+    anyItem: r.any,
     priority,
     value,
     reentrant,
@@ -164,9 +169,9 @@ function options(r: Request, cancel: AbortSignal): LockOptions {
 }
 
 /** Writes an event and then waits for the "finish" request. */
-function runUntilFinished(id: number, event: object): Promise<void> {
+function runUntilFinished(id: number, event: object, register = finishers, key = id): Promise<void> {
   write({ id, ...event });
-  return new Promise((resolve, reject) => finishers.set(id, (error) => (error ? reject(error) : resolve())));
+  return new Promise((resolve, reject) => register.set(key, (error) => (error ? reject(error) : resolve())));
 }
 
 /** Writes an event, waits for the signal of the lock and throws its reason. */
@@ -203,14 +208,18 @@ function reportLoss(id: number, { signal }: Hold): void {
 function trackLock(id: number, lock: Lock): object {
   locks.set(id, lock);
   reportLoss(id, lock);
-  return { token: lock.token, floor: lock.floor, slot: lock.slot, ...describePrevious(lock) };
+  return { token: lock.token, floor: lock.floor, slot: lock.slot, ...describeItem(lock), ...describePrevious(lock) };
 }
 
 function trackLease(id: number, lease: Lease): object {
   leases.set(id, lease);
   refs.set(id, lease.ref);
   reportLoss(id, lease);
-  return { token: lease.token, floor: lease.floor, ref: lease.ref, ...describePrevious(lease) };
+  return { token: lease.token, floor: lease.floor, ref: lease.ref, ...describeItem(lease), ...describePrevious(lease) };
+}
+
+function describeItem({ item, poolCount }: Hold): object {
+  return { item, pool_count: poolCount };
 }
 
 function describePrevious({ previous, previousResult }: Hold): object {
@@ -316,9 +325,20 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     const options = { value, slots, shared, priority, atMost, yieldAfter, signal };
     return client.lead(name, work, options);
   },
-  finish({ of, fail, interrupt }) {
+  set_pool: ({ name, count, names: items, settle_ms: settle }) => client.setPool(name, { count, items, settle }),
+  delete_pool: ({ name }) => client.deletePool(name),
+  shards({ id, name, value }, signal) {
+    const work = async (shard: Lock) => {
+      const fields = { token: shard.token, ...describeItem(shard) };
+      using _ = addAbortListener(shard.signal, () => write({ id, event: "stopping", ...fields }));
+      await runUntilFinished(id, { event: "entered", ...fields }, shardFinishers, shard.token);
+    };
+    return client.runShards(name, work, { value, signal });
+  },
+  finish({ of, token, fail, interrupt }) {
     const failure = fail ? WORK_FAILED : undefined;
-    find(finishers, of)(interrupt ? AbortSignal.abort().reason : failure);
+    const finish = token ? find(shardFinishers, token) : find(finishers, of);
+    finish(interrupt ? AbortSignal.abort().reason : failure);
   },
   async campaign({ id, name, value, priority, at_most_ms: atMost }, signal) {
     const leadership = await client.campaign(name, { value, priority, atMost, signal }).next();
