@@ -133,6 +133,20 @@ describe("pools", { concurrency: true }, () => {
     await rejected;
   });
 
+  test("a moving shard stays held until its function has ended", async (t) => {
+    const client = new Client({ ttl: TTL });
+    await client.setPool(t.name, { items: ["old"], settle: SETTLE });
+    let observed: unknown[] = [];
+    await client.runShards(t.name, async (shard) => {
+      if (shard.item !== "old") return;
+      await Promise.all([once(shard.signal, "abort"), client.setPool(t.name, { items: ["new"], settle: SETTLE })]);
+      const { validity } = await client.checkToken(shard.name, shard.token);
+      observed = [shard.signal.reason.name, shard.held, validity];
+      void client.shutdown();
+    });
+    assert.deepEqual(observed, ["MovedError", true, "valid"]);
+  });
+
   test("close keeps a shard until its function has ended", async (t) => {
     const client = new Client({ ttl: TTL });
     await using other = new Client({ ttl: TTL });
