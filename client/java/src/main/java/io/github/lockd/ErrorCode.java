@@ -22,6 +22,8 @@ public enum ErrorCode {
     UNAUTHENTICATED,
     /** The client lacks a permission, or has reached a quota. */
     FORBIDDEN,
+    /** The pool does not exist, or has been deleted. */
+    NO_POOL,
     /** Another reason, which the message describes. */
     OTHER
 }

@@ -15,8 +15,24 @@ import java.util.concurrent.CompletableFuture;
  * {@linkplain NamedLock#atMost time limit}. A hold that has ended never becomes valid again.
  */
 public interface Hold extends AutoCloseable {
-    /** Returns the names of the lock. */
+    /** Returns the names of the lock. The item of a pool has the name {@code POOL/ITEM}. */
     List<String> names();
+
+    /**
+     * Returns the item that a pool has granted, without the name of the pool. It is empty for any
+     * other hold, and for a lease that was obtained by its reference.
+     */
+    default String item() {
+        return "";
+    }
+
+    /**
+     * Returns the count of the pool that has granted the {@link #item}, or 0 if its items are
+     * listed. Use it to map keys to shards. All running shards of a pool have the same count.
+     */
+    default int poolCount() {
+        return 0;
+    }
 
     /**
      * Returns the fencing token. Send it with every write, so that a resource can reject stale

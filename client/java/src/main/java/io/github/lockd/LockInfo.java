@@ -27,10 +27,12 @@ public record LockInfo(LockSummary summary, long floor, List<Holder> holders, Li
      * @param result the result of that work
      * @param pendingBreak the break that an operator has started
      * @param liveness the client's liveness, which is unknown without {@link ReadOption#LIVENESS}
+     * @param shards the number of shards that a pool's member keeps, without those that are moving
+     * @param poolCount the {@link Hold#poolCount} of an item that a pool has granted
      */
     public record Holder(long token, List<String> names, LockMode mode, Value value, Origin origin,
             Duration heldFor, Optional<Duration> expiresIn, Optional<EndReason> endReason, WorkResult result,
-            Optional<Break> pendingBreak, Liveness liveness) {}
+            Optional<Break> pendingBreak, Liveness liveness, int shards, int poolCount) {}
 
     /**
      * A queued request.

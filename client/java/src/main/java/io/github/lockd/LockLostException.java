@@ -39,7 +39,10 @@ public class LockLostException extends LockdException {
         EXPIRED,
         /** An operator broke the hold. */
         BROKEN,
-        /** The hold made way for a higher priority, or another thread handed it over. */
+        /**
+         * The hold made way for a higher priority, another thread handed it over, or it is a shard
+         * that its member must give up.
+         */
         YIELDED,
         /** The client was closed. */
         CLOSED,

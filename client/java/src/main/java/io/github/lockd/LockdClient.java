@@ -69,6 +69,54 @@ public interface LockdClient extends AutoCloseable {
     RunOnce runOnce(String name, Duration minHold);
 
     /**
+     * Creates or replaces a pool, whose item {@code x} is the lock {@code name/x}. The call has no
+     * effect if the pool is unchanged, so every replica of a program may make it. It needs the
+     * permission to break the lock {@code name}.
+     *
+     * <p>A change never frees a held item. The owner of a removed shard is signaled to stop. After
+     * a change of the count, all shards stop before any starts again.
+     *
+     * @throws RejectedException with {@link ErrorCode#WRONG_KIND} if the name is in use as a lock,
+     *     or an item belongs to another pool
+     */
+    void setPool(String name, PoolConfig config) throws InterruptedException;
+
+    /**
+     * Deletes a pool. Queued requests for it fail, and its members stop their shards. Other holders
+     * keep their items until they release them.
+     *
+     * @throws RejectedException with {@link ErrorCode#NO_POOL} if the pool does not exist
+     */
+    void deletePool(String name) throws InterruptedException;
+
+    /**
+     * Joins a pool, and runs a task on a new thread for each item that the cluster assigns to this
+     * member. The cluster gives each item to one member, and keeps their numbers of shards even.
+     * {@link Hold#item} names the shard, and {@link Hold#token} fences its writes.
+     *
+     * <p>If a shard moves or is lost, its hold ends and its task is interrupted, as in {@link
+     * Election#lead}. A moving shard is granted again only after its task has ended. If a task
+     * returns by itself, its shard starts again after a short delay. If it throws, the failure is
+     * logged, and another member gets the shard.
+     *
+     * <p>The call joins again after a lost session or a broken membership. It returns after {@link
+     * #shutdown()}. Before it returns or throws, it interrupts all tasks and waits for them.
+     *
+     * <p>The members are the holders of the lock {@code pool}, so {@link #inspect} lists them and
+     * {@link #watch} follows them.
+     *
+     * @throws RejectedException with {@link ErrorCode#NO_POOL} if the pool does not exist or is
+     *     deleted
+     * @throws ClientClosedException if the client is closed without a shutdown
+     */
+    default void runShards(String pool, HoldTask<?> task) throws InterruptedException {
+        runShards(pool, ShardOptions.DEFAULT, task);
+    }
+
+    /** Works like {@link #runShards(String, HoldTask)}, with options. */
+    void runShards(String pool, ShardOptions options, HoldTask<?> task) throws InterruptedException;
+
+    /**
      * Extends a lease, which another process may have acquired, to at least {@code ttl} from now.
      * A client that may not read the lock reports a {@linkplain Hold#floor floor} of 1.
      *
@@ -156,10 +204,10 @@ public interface LockdClient extends AutoCloseable {
      * Lets running work finish, and then closes the client.
      *
      * <p>New and queued acquisitions fail with {@link ClientClosedException}, unless they have a
-     * parent or come from a thread with an open hold. Leaders are signaled to stop, and other
-     * holds stay valid. The call waits for the release of both, and warns after two seconds about
-     * holds without a task. It does not wait for leases, for its own caller's task, or for a thread
-     * that is inside {@link System#exit}.
+     * parent or come from a thread with an open hold. Leaders and shards are signaled to stop, and
+     * other holds stay valid. The call waits for the release of both, and warns after two seconds
+     * about holds without a task. It does not wait for leases, for its own caller's task, or for a
+     * thread that is inside {@link System#exit}.
      *
      * <p>At the timeout, the remaining holds are lost, and have up to a second to end. Their locks
      * are then kept as after {@link #close}.

@@ -26,6 +26,16 @@ public interface NamedLock {
     /** Returns a copy that acquires the lock in shared (read) mode. */
     NamedLock shared();
 
+    /**
+     * Returns a copy whose name is that of a {@linkplain LockdClient#setPool pool}, and that
+     * acquires any free item exclusively. See {@link Hold#item}. The request fails with {@link
+     * ErrorCode#NO_POOL} if the pool does not exist, or is deleted during the wait.
+     *
+     * <p>The request needs one exclusive lock. It cannot have {@link #minHold}, {@link #prepare} or
+     * the options of jobs, cannot be re-entered, and has no {@linkplain #asLock view}.
+     */
+    NamedLock anyItem();
+
     /** Returns a copy of a semaphore that acquires several slots at once. The default is one. */
     NamedLock slotCount(int count);
 

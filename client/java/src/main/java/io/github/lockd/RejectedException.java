@@ -24,7 +24,8 @@ public final class RejectedException extends LockdException {
             case DEADLOCK -> ErrorKind.BUSY;
             case BEING_BROKEN -> ErrorKind.LOST;
             case EMBARGO, LIMIT_EXCEEDED, OTHER -> ErrorKind.UNAVAILABLE;
-            case ALREADY_HELD, WRONG_KIND, INVALID, UNSUPPORTED, UNAUTHENTICATED, FORBIDDEN -> ErrorKind.INVALID;
+            case ALREADY_HELD, WRONG_KIND, INVALID, UNSUPPORTED, UNAUTHENTICATED, FORBIDDEN, NO_POOL ->
+                    ErrorKind.INVALID;
         };
     }
 }

@@ -15,8 +15,8 @@ import org.junit.jupiter.api.io.TempDir;
 class ReadmeTest {
     @Test
     void examplesCompile(@TempDir Path dir) throws IOException {
-        StringBuilder source = new StringBuilder("import io.github.lockd.*; import java.time.*; class Readme {\n");
-        source.append("LockdClient client;\n");
+        StringBuilder source = new StringBuilder("import io.github.lockd.*; import java.time.*; import java.util.*;");
+        source.append("class Readme {\nLockdClient client;\n");
         Matcher block = Pattern.compile("(?s)<!-- test: \\S+ -->\n```java\n(.*?)```")
                 .matcher(Files.readString(Path.of("README.md")));
         assertTrue(block.find());

@@ -229,6 +229,16 @@ abstract class AbstractHold implements Hold {
     }
 
     @Override
+    public final String item() {
+        return grant.item();
+    }
+
+    @Override
+    public final int poolCount() {
+        return grant.poolCount();
+    }
+
+    @Override
     public final long token() {
         return grant.token();
     }

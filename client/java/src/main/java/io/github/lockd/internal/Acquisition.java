@@ -2,6 +2,7 @@ package io.github.lockd.internal;
 
 import io.github.lockd.Hold;
 import io.github.lockd.LeaseRef;
+import io.github.lockd.LockInfo;
 import io.github.lockd.LockMode;
 import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
@@ -201,7 +202,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     }
 
     private void joinSession() {
-        if (isRunning() && !abortIfEnded(spec.parent)) {
+        if (isRunning() && grant == null && !abortIfEnded(spec.parent)) {
             session = engine.session();
             session.join(this);
         }
@@ -286,6 +287,9 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         wasQueued |= command.hasWaited();
         if (!isGranted && outcome.code() != Codes.QUEUED) {
             onRefused(outcome);
+        } else if (isGranted && spec.isForItem() && outcome.item().isEmpty()) {
+            grant = null; // the hold has ended before the response to a retry
+            restart();
         } else if (outcome.code() == Codes.REENTERED && outcome.token() != ancestor.token()) {
             ignoresAncestors = true; // the hold belongs to a sibling
             restart();
@@ -304,6 +308,11 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         if (ancestor != null && (code == Codes.HELD || code == Codes.ALREADY_HELD)) {
             ignoresAncestors = true;
             restart();
+        } else if (code == Codes.MOVE) {
+            restart(); // a member's request continues until it receives a shard
+        } else if (code == Codes.NOT_HELD && spec.pool != null) {
+            session.holds.of(spec.pool.number()).forEach(SessionHold::onGone); // the membership
+            abort(End.GONE.toException(spec.name()));
         } else if (wasSentEarly) {
             restart(); // a hold that this client has released may be the cause
         } else if (code == Codes.SKIPPED) {
@@ -352,12 +361,28 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         boolean hasEnded = spec.slots > 0 && grant.slot() == 0;
         if (!command.hasWaited() && !hasEnded && Clock.now() - command.firstSentAt() < period / 2) {
             deliverLease(command.firstSentAt());
-            return;
+        } else {
+            confirmLease();
         }
-        // The time of the grant is unknown, so the validity starts with a renewal.
+    }
+
+    /** Uses the item that a pool has leased to a lost session, and returns whether it does. */
+    private boolean adoptItem(LockInfo.Holder lease) {
+        if (!isRunning() || !spec.isForItem()) {
+            return false;
+        }
+        String item = lease.names().get(0).substring(spec.name().length() + 1);
+        grant = new Message.Outcome(Codes.GRANTED, lease.token(), lease.token(), 0, Grant.NO_PREVIOUS, 0, List.of(), "",
+                List.of(), item, lease.poolCount());
+        confirmLease();
+        return true;
+    }
+
+    /** Starts the validity with a renewal, because the time of the grant is unknown. */
+    private void confirmLease() {
         confirmation = Rpc.sendUrgently(engine, Request.renewLease(leaseRef(), spec.leaseTtl), trace, answer -> {
             if (answer.isGone()) {
-                abort(engine.leases.onGone(leaseRef()).toException(spec.name()));
+                abort(engine.leases.onGone(leaseRef()).toException(leaseRef().name()));
             } else if (answer.code() != Codes.OK) {
                 abort(answer.rejection(subject.get()));
             } else {
@@ -367,14 +392,14 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     }
 
     private void deliverLease(long validFrom) {
-        LeaseHold lease = new LeaseHold(engine, leaseRef(), Grant.of(spec.names, grant), this, trace,
+        LeaseHold lease = new LeaseHold(engine, leaseRef(), Grant.of(spec.granted(grant).names, grant), this, trace,
                 validFrom + Validity.period(spec.leaseTtl));
         engine.leases.add(lease);
         deliver(lease, type);
     }
 
     private LeaseRef leaseRef() {
-        return new LeaseRef(spec.name(), leaseId, grant.token());
+        return new LeaseRef(spec.granted(grant).name(), leaseId, grant.token());
     }
 
     /** Handles the nomination of the current request. */
@@ -422,11 +447,11 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             last.leave(this);
         }
         if (unused != null && spec.isLease()) {
-            Orphans.releaseLease(engine, new LeaseRef(spec.name(), leaseId, unused.token()), then);
+            Orphans.releaseLease(engine, new LeaseRef(spec.granted(unused).name(), leaseId, unused.token()), then);
         } else if (unused != null) {
-            Orphans.releaseGrant(engine, last, spec, unused, then);
+            Orphans.releaseGrant(engine, last, spec.granted(unused), unused, then);
         } else if (sent != null) {
-            Orphans.cancel(engine, last, sent, spec, leaseId, then);
+            Orphans.cancel(engine, last, sent, spec, leaseId, this::adoptItem, then);
         } else {
             then.run();
         }

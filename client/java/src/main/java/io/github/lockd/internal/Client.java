@@ -3,6 +3,7 @@ package io.github.lockd.internal;
 import io.github.lockd.BreakOptions;
 import io.github.lockd.Election;
 import io.github.lockd.EventStream;
+import io.github.lockd.HoldTask;
 import io.github.lockd.Lease;
 import io.github.lockd.LeaseRef;
 import io.github.lockd.LockEvent;
@@ -11,9 +12,11 @@ import io.github.lockd.LockMode;
 import io.github.lockd.LockSummary;
 import io.github.lockd.LockdClient;
 import io.github.lockd.NamedLock;
+import io.github.lockd.PoolConfig;
 import io.github.lockd.ReadOption;
 import io.github.lockd.RunOnce;
 import io.github.lockd.Schedule;
+import io.github.lockd.ShardOptions;
 import io.github.lockd.TokenStatus;
 import io.github.lockd.Value;
 import io.github.lockd.Watch;
@@ -31,6 +34,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
@@ -80,6 +84,33 @@ public final class Client implements LockdClient {
     @Override
     public RunOnce runOnce(String name, Duration minHold) {
         return RunOnceImpl.of(lock(name), minHold);
+    }
+
+    @Override
+    public void setPool(String name, PoolConfig config) throws InterruptedException {
+        changePool("set the pool", name, Request.setPool(Arguments.name(name), config));
+    }
+
+    @Override
+    public void deletePool(String name) throws InterruptedException {
+        changePool("delete the pool", name, Request.deletePool(Arguments.name(name)));
+    }
+
+    private void changePool(String verb, String name, Request request) throws InterruptedException {
+        exchange(verb, name, request, answer -> {
+            boolean wasDeleted = answer.code() == Codes.NO_POOL && answer.isRepeated();
+            if (answer.code() != Codes.OK && !wasDeleted) {
+                String detail = answer.code() == Codes.WRONG_KIND
+                        ? "the name is that of a lock, or an item belongs to another pool" : "";
+                throw Codes.rejection(verb + " " + Text.quote(name), answer.code(), detail);
+            }
+            return null;
+        }).run();
+    }
+
+    @Override
+    public void runShards(String pool, ShardOptions options, HoldTask<?> task) throws InterruptedException {
+        Member.runShards(lock(pool), options, Objects.requireNonNull(task, "task"));
     }
 
     @Override

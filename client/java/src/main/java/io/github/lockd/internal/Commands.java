@@ -259,6 +259,9 @@ final class Commands {
                 return;
             }
         }
+        if (answer.code() == Codes.MOVE) { // a Cancel also reports the outcome of its target
+            session.holds.onMove(answer.reply().outcome().token());
+        }
         if (answer.code() == Codes.QUEUED && command.isAcquire()) {
             park(command);
         } else if (!(command.isAcquire() && answer.isFailure() && answer.isRepeated())) {

@@ -14,6 +14,8 @@ record End(LockLostException.Reason reason, String detail, Break breakInfo, bool
     static final End YIELDED =
             new End(LockLostException.Reason.YIELDED, "a candidate with a higher priority is waiting", null);
     static final End HANDED_OVER = new End(LockLostException.Reason.YIELDED, "it is being handed over", null);
+    static final End MOVED = new End(LockLostException.Reason.YIELDED, "the shard is moving", null);
+    static final End LEFT = new End(LockLostException.Reason.YIELDED, "its member is leaving the pool", null);
     static final End UNCONFIRMED = expired("the cluster did not confirm the session in time");
     static final End GONE = expired("the cluster no longer has the hold");
 

@@ -1,11 +1,8 @@
 package io.github.lockd.internal;
 
-import io.github.lockd.EndReason;
 import io.github.lockd.Lease;
 import io.github.lockd.LeaseRef;
-import io.github.lockd.PreviousHold;
 import io.github.lockd.TokenStatus;
-import io.github.lockd.WorkResult;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
@@ -15,8 +12,6 @@ import java.util.List;
 
 /** Extends a lease. Its result is the client's valid object for that lease, or a new one. */
 final class LeaseRenewal extends Operation<Lease> {
-    private static final PreviousHold UNKNOWN = new PreviousHold(EndReason.UNKNOWN, 0, WorkResult.unknown());
-
     private final LeaseRef ref;
     private final long ttl;
     private final LeaseHold caller;
@@ -82,7 +77,7 @@ final class LeaseRenewal extends Operation<Lease> {
                 return;
             }
             long floor = Math.max(1, Math.min(check.floor(), ref.token()));
-            Grant grant = new Grant(List.of(ref.name()), ref.token(), floor, 0, UNKNOWN);
+            Grant grant = new Grant(List.of(ref.name()), ref.token(), floor, 0, Grant.NO_PREVIOUS, "", 0);
             LeaseHold lease = new LeaseHold(engine, ref, grant, null, trace, deadline);
             engine.leases.add(lease);
             if (!extend(lease, deadline)) {

@@ -12,6 +12,7 @@ import io.github.lockd.Value;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.InvalidArgumentException;
+import io.github.lockd.internal.wire.Request;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -47,6 +48,7 @@ final class LockImpl implements NamedLock {
     }
 
     Acquisition<Hold> newAcquisition() {
+        checkPoolOptions();
         checkJobOptions();
         return new Acquisition<>(engine, spec.isReentrant ? withOwnParent() : spec, Hold.class, this::ownHolds);
     }
@@ -74,6 +76,16 @@ final class LockImpl implements NamedLock {
                 .findFirst().map(hold -> parent(hold).spec).orElse(spec);
     }
 
+    private void checkPoolOptions() {
+        if (spec.pool == Request.Pool.ANY) {
+            require(spec.mode == LockMode.EXCLUSIVE && spec.names.size() == 1, "anyItem requires one exclusive lock");
+            require(spec.minHold == 0 && !spec.isReentrant && spec.prepare == null,
+                    "anyItem excludes minHold, reentrant and prepare");
+            require(spec.schedule == null && spec.attempts == 0 && !spec.retriesFailed && spec.jobInterval == 0,
+                    "anyItem excludes every, attempts, retryFailed and expectEvery");
+        }
+    }
+
     /** Checks the combination of a job's options, which can be set in any order. */
     void checkJobOptions() {
         require(spec.attempts == 0 || spec.schedule != null, "attempts requires a schedule; add every");
@@ -99,6 +111,11 @@ final class LockImpl implements NamedLock {
     public LockImpl shared() {
         require(spec.mode != LockMode.SLOT, "a semaphore has no shared mode");
         return with(copy -> copy.mode = LockMode.SHARED);
+    }
+
+    @Override
+    public LockImpl anyItem() {
+        return with(copy -> copy.pool = Request.Pool.ANY);
     }
 
     @Override
@@ -236,6 +253,7 @@ final class LockImpl implements NamedLock {
         require(spec.minHold == 0 && !spec.isReentrant && !spec.releasesInBackground,
                 "a lease cannot have minHold, reentrant or backgroundRelease");
         require(spec.maxHold == 0 && !spec.retriesFailed, "a lease cannot have atMost or retryFailed");
+        checkPoolOptions();
         checkJobOptions();
         LockSpec lease = spec.with(copy -> copy.leaseTtl = Arguments.leaseTtl(ttl));
         return new Acquisition<>(engine, lease, Lease.class, this::ownHolds);
@@ -244,6 +262,7 @@ final class LockImpl implements NamedLock {
     @Override
     public FencedLock asLock() {
         require(spec.schedule == null, "a lock with every cannot be re-entered, so it has no view; use withLock");
+        require(spec.pool == null, "a lock with anyItem cannot be re-entered, so it has no view; use withLock");
         return new LockView(this, ownerships);
     }
 

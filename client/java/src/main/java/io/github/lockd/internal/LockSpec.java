@@ -7,6 +7,7 @@ import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
+import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
 import java.util.Collections;
 import java.util.LinkedHashSet;
@@ -29,7 +30,9 @@ final class LockSpec {
     Value value = Value.EMPTY;
     AbstractHold parent; // may be null
     Runnable prepare; // may be null
+    Request.Pool pool; // null unless the name is that of a pool
     boolean isReentrant;
+    /** Whether the request is that of a leader or of a pool's member, which a shutdown stops. */
     boolean isCandidate;
     boolean releasesInBackground;
     boolean retriesFailed;
@@ -76,7 +79,18 @@ final class LockSpec {
 
     /** Returns a copy with a change. */
     LockSpec with(Consumer<LockSpec> change) {
-        LockSpec copy = new LockSpec(names);
+        LockSpec copy = withNames(names);
+        change.accept(copy);
+        return copy;
+    }
+
+    /** Returns the options of the hold for a grant. They name the item that a pool has granted. */
+    LockSpec granted(Message.Outcome grant) {
+        return grant.item().isEmpty() ? this : withNames(List.of(name() + "/" + grant.item()));
+    }
+
+    private LockSpec withNames(List<String> newNames) {
+        LockSpec copy = new LockSpec(newNames);
         copy.mode = mode;
         copy.slots = slots;
         copy.slotCount = slotCount;
@@ -84,6 +98,7 @@ final class LockSpec {
         copy.value = value;
         copy.parent = parent;
         copy.prepare = prepare;
+        copy.pool = pool;
         copy.isReentrant = isReentrant;
         copy.isCandidate = isCandidate;
         copy.releasesInBackground = releasesInBackground;
@@ -103,7 +118,6 @@ final class LockSpec {
         copy.inherited = inherited;
         copy.timeLimit = timeLimit;
         copy.promptTimeLimit = promptTimeLimit;
-        change.accept(copy);
         return copy;
     }
 
@@ -119,6 +133,11 @@ final class LockSpec {
         return leaseTtl > 0;
     }
 
+    /** Returns whether the request is for an item of a pool, including a shard. */
+    boolean isForItem() {
+        return pool != null && mode == LockMode.EXCLUSIVE;
+    }
+
     /** Returns whether a grant would keep the lock after the end of its session. */
     boolean outlivesSession() {
         return isLease() || minHold > 0;
@@ -129,11 +148,15 @@ final class LockSpec {
      */
     boolean mayOvertakeReleases() {
         boolean hasNoTimeout = maxWait == 0 || maxWait == Clock.FOREVER;
-        return mode == LockMode.EXCLUSIVE && hasNoTimeout && priority == 0 && !isReentrant && !outlivesSession();
+        return mode == LockMode.EXCLUSIVE && hasNoTimeout && priority == 0 && !isReentrant && !outlivesSession()
+                && pool == null;
     }
 
     /** Returns whether this request cannot be granted while the holds last. */
     boolean isBlockedBy(List<LockSpec> holds) {
+        if (isForItem()) {
+            return false; // a membership has the name of the pool, but holds no item
+        }
         // The cluster rejects a request that mixes up a semaphore and a lock.
         Stream<LockSpec> overlapping = holds.stream()
                 .filter(held -> (held.slots > 0) == (slots > 0) && !Collections.disjoint(held.names, names));
@@ -163,6 +186,6 @@ final class LockSpec {
                     Objects.toString(schedule, null), attempts, 0);
         }
         return Request.acquire(new Request.Acquire(names, mode, slots, wait, owner, reenters, lockDelay, lease,
-                leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0, parentToken, minHold, job));
+                leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0, parentToken, minHold, job, pool));
     }
 }

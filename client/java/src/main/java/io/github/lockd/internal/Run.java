@@ -42,6 +42,6 @@ record Run(LockSpec spec, long startedAt) {
     Request completion(long token, long owner) {
         Request.Job job = new Request.Job(false, 0, startedAt, spec.schedule.toString(), 0, token);
         return Request.acquire(new Request.Acquire(spec.names, LockMode.EXCLUSIVE, 0, 0, owner, false, 0, Ids.NONE, 0,
-                Value.EMPTY, null, 0, 0, 0, 0, job));
+                Value.EMPTY, null, 0, 0, 0, 0, job, null));
     }
 }

@@ -46,9 +46,9 @@ final class SessionHold extends AbstractHold {
     private Runnable onSuccessorReady = () -> {};
 
     SessionHold(Acquisition<?> request, Session session, Message.Outcome outcome, long owner, HoldLimit limit) {
-        super(request.engine, Grant.of(request.spec.names, outcome), request);
+        super(request.engine, Grant.of(request.spec.granted(outcome).names, outcome), request);
         this.session = session;
-        spec = request.spec;
+        spec = request.spec.granted(outcome);
         this.owner = owner;
         this.outcome = outcome;
         this.limit = limit;

@@ -7,9 +7,11 @@ import io.github.lockd.internal.wire.Request;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.stream.Stream;
 
 /** The holds of a session that the application has not released. */
@@ -19,6 +21,8 @@ final class SessionHolds {
     private final Map<Long, List<SessionHold>> byToken = new LinkedHashMap<>();
     /** The breaks of this session's holds. One can arrive before its grant. */
     private final Map<Long, Revocation> revocations = new HashMap<>();
+    /** The tokens of the shards whose moves have arrived before their grants. */
+    private final Set<Long> earlyMoves = new HashSet<>();
     /** The end of the minimum hold time of each token that the application has received. */
     private final Map<Long, Long> minHoldEnds = new HashMap<>();
     /** The releases that the cluster has not confirmed, in order. */
@@ -55,6 +59,17 @@ final class SessionHolds {
         if (revocation != null) {
             apply(revocation, hold);
         }
+        if (!earlyMoves.isEmpty() && earlyMoves.remove(hold.token())) {
+            hold.finish(End.MOVED);
+        }
+    }
+
+    /** Ends a shard only locally. The cluster keeps the hold until its task releases it. */
+    void onMove(long token) {
+        if (of(token).isEmpty()) {
+            earlyMoves.add(token);
+        }
+        of(token).forEach(shard -> shard.finish(End.MOVED));
     }
 
     void remove(SessionHold hold) {

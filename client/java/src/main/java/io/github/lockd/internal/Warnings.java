@@ -1,5 +1,6 @@
 package io.github.lockd.internal;
 
+import io.github.lockd.LockdException;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.RateLimit;
@@ -26,6 +27,7 @@ final class Warnings {
     private final RateLimit selfWaits = new RateLimit(INTERVAL);
     private final RateLimit unreceivedHolds = new RateLimit(INTERVAL);
     private final RateLimit futureWaits = new RateLimit(INTERVAL);
+    private final RateLimit memberRetries = new RateLimit(INTERVAL);
     /** The holds that a returned future prolongs, and since when. They belong to the loop. */
     private final Map<SessionHold, Long> prolonged = new HashMap<>();
     /** The queued requests that have not been examined. They belong to the loop. */
@@ -49,6 +51,13 @@ final class Warnings {
                         + " future; use NamedLock.timeout instead of a timed get, or cancel the future");
             }
         }));
+    }
+
+    /** Warns that a request of a pool's member has failed, and will be repeated. */
+    void onMemberRetry(LockdException error) {
+        if (memberRetries.allow()) {
+            Log.warn("failed to request shards; retrying: " + error.getMessage());
+        }
     }
 
     /** Starts to look for long waits behind a hold that a returned future prolongs. */

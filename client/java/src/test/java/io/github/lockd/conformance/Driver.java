@@ -17,7 +17,9 @@ import io.github.lockd.LockdClientBuilder;
 import io.github.lockd.NamedLock;
 import io.github.lockd.NodePreference;
 import io.github.lockd.NotAcquiredException;
+import io.github.lockd.PoolConfig;
 import io.github.lockd.ReadOption;
+import io.github.lockd.ShardOptions;
 import io.github.lockd.TestThreads;
 import io.github.lockd.UnavailableException;
 import io.github.lockd.Value;
@@ -49,7 +51,7 @@ public final class Driver {
     private final Map<Long, Thread> threads = new ConcurrentHashMap<>();
     private final Map<Long, Hold> holds = new ConcurrentHashMap<>();
     private final Map<Long, LeaseRef> refs = new ConcurrentHashMap<>();
-    private final Map<Long, CompletableFuture<Line>> finishes = new ConcurrentHashMap<>();
+    private final Map<TaskKey, CompletableFuture<Line>> finishes = new ConcurrentHashMap<>();
     private volatile LockdClient client;
     private volatile Hooks hooks;
 
@@ -103,7 +105,7 @@ public final class Driver {
             case "work" -> work(request);
             case "burst" -> burst(request, response);
             case "elect" -> elect(request);
-            case "finish" -> finishOf(of).complete(request);
+            case "finish" -> finishOf(new TaskKey(of, request.number("token"))).complete(request);
             case "campaign" -> track(request, response, election(request).campaign());
             case "lead" -> lead(request);
             case "nominate" -> hold.nominate(waiter(request));
@@ -119,6 +121,10 @@ public final class Driver {
             case "release" -> release(request, hold);
             case "dispose" -> hold.close();
             case "cancel" -> threads.get(of).interrupt();
+            case "set_pool" -> client.setPool(name, new PoolConfig((int) request.number("count"),
+                    request.has("names") ? request.texts("names") : List.of(), request.millis("settle_ms")));
+            case "delete_pool" -> client.deletePool(name);
+            case "shards" -> shards(request);
             case "check" -> response.put("validity", client.checkToken(name, request.number("token")));
             case "leader" -> response.putLeader(client.getElection(name).leader());
             case "holder" -> describeHolder(request, response);
@@ -160,6 +166,7 @@ public final class Driver {
                 .minHold(request.millis("at_least_ms")).lockDelay(request.millis("delay_ms"));
         lock = request.has("timeout_ms") ? lock.timeout(request.millis("timeout_ms")) : lock;
         lock = request.has("shared") ? lock.shared() : lock;
+        lock = request.has("any") ? lock.anyItem() : lock;
         boolean hasSlotCount = request.has("count") && !request.text("op").equals("burst");
         lock = hasSlotCount ? lock.slotCount((int) request.number("count")) : lock;
         lock = request.has("wait_ms") ? lock.maxWait(request.millis("wait_ms")) : lock;
@@ -193,18 +200,22 @@ public final class Driver {
         hold.onLoss().thenAccept(loss -> request.event("lost").putError(loss, false).write());
         WorkResult previous = hold.previous().result();
         previous.exitCode().ifPresent(code -> response.put("previous_exit_code", code));
-        response.put("token", hold.token()).put("floor", hold.floor()).put("slot", hold.slot().orElse(0))
+        response.putHold(hold).put("floor", hold.floor()).put("slot", hold.slot().orElse(0))
                 .put("previous", hold.previous().endReason()).put("previous_outcome", previous.outcome());
     }
 
-    private CompletableFuture<Line> finishOf(long id) {
-        return finishes.computeIfAbsent(id, key -> new CompletableFuture<>());
+    private CompletableFuture<Line> finishOf(TaskKey task) {
+        return finishes.computeIfAbsent(task, key -> new CompletableFuture<>());
     }
 
     private void runUntilFinished(Line request, String event, long token) {
         request.event(event).put("token", token).write();
-        Line finish = finishOf(request.number("id")).join();
-        finishes.remove(request.number("id")); // a leader's task can run again
+        awaitFinish(new TaskKey(request.number("id"), 0));
+    }
+
+    private void awaitFinish(TaskKey task) {
+        Line finish = finishOf(task).join();
+        finishes.remove(task); // a leader's task can run again
         if (finish.has("fail")) {
             throw new IllegalStateException("text that must not be sent");
         } else if (finish.has("interrupt")) {
@@ -266,6 +277,15 @@ public final class Driver {
             holds.put(request.number("id"), term);
             term.onLoss().thenRun(() -> request.event("stopping").write());
             runUntilFinished(request, "entered", term.token());
+        });
+    }
+
+    private void shards(Line request) throws InterruptedException {
+        ShardOptions options = ShardOptions.DEFAULT.withValue(Value.of(request.text("value")));
+        client.runShards(request.text("name"), options, shard -> {
+            request.event("entered").putHold(shard).write();
+            shard.onLoss().thenRun(() -> request.event("stopping").putHold(shard).write());
+            awaitFinish(new TaskKey(request.number("id"), shard.token()));
         });
     }
 
@@ -374,4 +394,7 @@ public final class Driver {
             }
         }
     }
+
+    /** Identifies a running task. The token is 0 unless it is that of a shard. */
+    private record TaskKey(long id, long token) {}
 }

@@ -8,6 +8,7 @@ import io.github.lockd.DeadlineExceededException;
 import io.github.lockd.EndReason;
 import io.github.lockd.ErrorCode;
 import io.github.lockd.ErrorKind;
+import io.github.lockd.Hold;
 import io.github.lockd.Leader;
 import io.github.lockd.LockLostException;
 import io.github.lockd.MissedException;
@@ -91,6 +92,10 @@ final class Line {
     Line put(String key, Enum<?> value) {
         String name = value.name().toLowerCase(Locale.ROOT).replace('_', '-');
         return put(key, value == EndReason.HANDED_OVER ? "handed on" : name);
+    }
+
+    Line putHold(Hold hold) {
+        return put("token", hold.token()).put("item", hold.item()).put("pool_count", hold.poolCount());
     }
 
     Line putOrigin(Origin origin) {

@@ -16,11 +16,14 @@ public final class Codes {
     public static final int NOT_HELD = 8;
     public static final int GONE = 9;
     public static final int ALREADY_HELD = 10;
+    public static final int WRONG_KIND = 11;
     public static final int SESSION_UNKNOWN = 12;
     public static final int INVALID = 15;
     public static final int EMBARGO = 16;
     public static final int DEADLOCK = 22;
     public static final int SKIPPED = 27;
+    public static final int NO_POOL = 34;
+    public static final int MOVE = 35;
     public static final int UNSUPPORTED = 101;
     public static final int WRONG_CLUSTER = 104;
     public static final int UNAUTHENTICATED = 105;
@@ -69,7 +72,7 @@ public final class Codes {
     private static Meaning meaning(int code) {
         return switch (code) {
             case ALREADY_HELD -> new Meaning(ErrorCode.ALREADY_HELD, "already held");
-            case 11 -> new Meaning(ErrorCode.WRONG_KIND, "in use as another kind of lock");
+            case WRONG_KIND -> new Meaning(ErrorCode.WRONG_KIND, "in use as another kind of lock");
             case INVALID, 100, 102 -> new Meaning(ErrorCode.INVALID, "invalid request");
             case EMBARGO -> new Meaning(ErrorCode.EMBARGO,
                     "the cluster was restored and grants no locks until lockd cluster end-wait is run "
@@ -80,6 +83,8 @@ public final class Codes {
             case 20 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the session has too many requests for this lock");
             case DEADLOCK -> new Meaning(ErrorCode.DEADLOCK, "deadlock");
             case 23 -> new Meaning(ErrorCode.BEING_BROKEN, "an operator is breaking the lease");
+            case NO_POOL -> new Meaning(ErrorCode.NO_POOL, "no such pool");
+            case 36 -> new Meaning(ErrorCode.INVALID, "the pool has the maximum number of members");
             case UNSUPPORTED, 103 -> new Meaning(ErrorCode.UNSUPPORTED, "unsupported by the node");
             case 105 -> new Meaning(ErrorCode.UNAUTHENTICATED, "unauthenticated");
             case 106 -> new Meaning(ErrorCode.FORBIDDEN, "forbidden");

@@ -125,7 +125,8 @@ public final class Decoder {
         PreviousHold previous = previous(previousEnd, Views.workResult(in));
         List<Tracer.Link> blockers = new ArrayList<>(0);
         in.list(Decoder::blocker).forEach(link -> link.ifPresent(blockers::add));
-        return new Message.Outcome(code, token, floor, deadline, previous, slot, cycle, holder, List.copyOf(blockers));
+        return new Message.Outcome(code, token, floor, deadline, previous, slot, cycle, holder, List.copyOf(blockers),
+                in.string(), in.smallNumber());
     }
 
     private static Optional<Tracer.Link> blocker(Fields parent) throws MalformedException {

@@ -50,10 +50,10 @@ public interface Message {
 
     /**
      * The result of a command. {@code slot} counts from 1. {@code cycle} lists the locks of a
-     * deadlock.
+     * deadlock. {@code item} is empty unless a pool has granted it.
      */
     record Outcome(int code, long token, long floor, long deadline, PreviousHold previous, int slot,
-            List<String> cycle, String holder, List<Tracer.Link> blockers) {}
+            List<String> cycle, String holder, List<Tracer.Link> blockers, String item, int poolCount) {}
 
     /** Responds to a command or a watch. */
     record Reply(long id, long index, long clock, Outcome outcome) implements Response, Timed {}

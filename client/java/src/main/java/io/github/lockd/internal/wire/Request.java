@@ -3,6 +3,7 @@ package io.github.lockd.internal.wire;
 import io.github.lockd.BreakOptions;
 import io.github.lockd.LeaseRef;
 import io.github.lockd.LockMode;
+import io.github.lockd.PoolConfig;
 import io.github.lockd.Value;
 import io.github.lockd.WorkResult;
 import io.github.lockd.internal.config.Identity;
@@ -79,6 +80,9 @@ public final class Request {
 
     public static Request acquire(Acquire a) {
         List<Object> options = grantOptions(a.job);
+        if (a.pool != null) {
+            options.add(List.of(a.pool.tag, a.pool.number, NO_DATA, false));
+        }
         int plainType = a.minHold == 0 ? 0x12 : 0x1d;
         int type = options.isEmpty() ? plainType : 0x2d;
         if (a.job.startedAt > 0) {
@@ -156,6 +160,14 @@ public final class Request {
         return new Request(0x30, name);
     }
 
+    public static Request setPool(String name, PoolConfig config) {
+        return new Request(0x31, name, List.of(config.count(), config.items(), config.settle().toNanos()), false);
+    }
+
+    public static Request deletePool(String name) {
+        return new Request(0x31, name, List.of(0, List.of(), 0), true);
+    }
+
     public static Request checkTokens(String name, List<Long> tokens) {
         return new Request(0x20, tokens.stream().map(token -> List.of(name, token)).toList());
     }
@@ -201,10 +213,24 @@ public final class Request {
     /** The part of a session command that makes it idempotent. */
     public record Header(Ref session, long seq, long acked, List<Long> ackedWaits) {}
 
-    /** The fields of an Acquire. Durations are nanoseconds, and {@code metadata} may be null. */
+    /**
+     * The fields of an Acquire. Durations are nanoseconds. {@code metadata} and {@code pool} may be
+     * null.
+     */
     public record Acquire(List<String> names, LockMode mode, int slots, long maxWait, long owner, boolean reentrant,
             long lockDelay, UUID lease, long leaseTtl, Value value, byte[] metadata, int priority, int slotCount,
-            long parent, long minHold, Job job) {}
+            long parent, long minHold, Job job, Pool pool) {}
+
+    /** The option of an Acquire that names a pool. */
+    public record Pool(int tag, long number) {
+        public static final Pool ANY = new Pool(14, 1);
+        public static final Pool JOIN = new Pool(15, 1);
+
+        /** Returns the option that requests the next instruction for a membership. */
+        public static Pool member(long token) {
+            return new Pool(16, token);
+        }
+    }
 
     /**
      * The options of an Acquire that concern a job. Zero and null mean none.

@@ -88,7 +88,8 @@ final class Views {
         EndReason end = delayed == EndReason.UNKNOWN ? retained : delayed;
         return new LockInfo.Holder(token, names, mode, value, origin, heldFor,
                 when(expiresAt != 0, between(clock, expiresAt)), when(end != EndReason.UNKNOWN, end),
-                workResult(in.skip(2)), when(isBreaking, pendingBreak), liveness);
+                workResult(in.skip(2)), when(isBreaking, pendingBreak), liveness, in.skip(1).smallNumber(),
+                in.smallNumber());
     }
 
     private static LockInfo.Waiter waiter(Fields in, long clock) throws MalformedException {
