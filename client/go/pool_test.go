@@ -104,14 +104,15 @@ func TestPoolIsReadInPages(t *testing.T) {
 
 // A fleet runs the members of the pool "p", and fails the test if a shard runs twice at a time.
 type fleet struct {
-	env *testEnv
+	env           *testEnv
+	isFaulty      func(host, item string) bool // optional; makes the work fail
+	whileStopping func()                       // optional; delays the end of the work
 
-	mu       sync.Mutex // guards the fields below
-	owners   map[string]string
-	counts   map[int]int // running shards by PoolCount
-	starts   int
-	causes   []error
-	isFaulty func(host, item string) bool
+	mu     sync.Mutex // guards the fields below
+	owners map[string]string
+	counts map[int]int // running shards by PoolCount
+	starts int
+	causes []error
 }
 
 func newFleet(t *testing.T, env *testEnv, config client.PoolConfig) *fleet {
@@ -130,7 +131,9 @@ func (f *fleet) join(host string) (stop func() error) {
 				return errors.New("faulty")
 			}
 			<-ctx.Done()
-			<-time.After(50 * time.Millisecond) // the work takes a while to stop
+			if f.whileStopping != nil {
+				f.whileStopping()
+			}
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			delete(f.owners, l.Item())
@@ -189,6 +192,7 @@ func (f *fleet) expect(d time.Duration, want ...int) (starts int) {
 func TestShardsFollowMembers(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		f := newFleet(t, env, client.PoolConfig{Count: 100})
+		f.whileStopping = func() { time.Sleep(50 * time.Millisecond) }
 		stopA := f.join("a")
 		f.join("b")
 		if starts := f.expect(3*time.Second, 50, 50); starts != 100 {
@@ -221,6 +225,7 @@ func TestShardsFollowMembers(t *testing.T) {
 func TestPoolChangesStopShardsFirst(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		f, admin, ctx := newFleet(t, env, client.PoolConfig{Count: 40}), env.newClient("operator"), t.Context()
+		f.whileStopping = func() { time.Sleep(50 * time.Millisecond) }
 		stopA := f.join("a")
 		f.join("b")
 		f.expect(3*time.Second, 20, 20)

@@ -38,6 +38,7 @@ func TestExamples(t *testing.T) {
 		"mutex":      (*exampleTest).mutex,
 		"quickstart": (*exampleTest).quickstart,
 		"semaphore":  (*exampleTest).semaphore,
+		"shards":     (*exampleTest).shards,
 		"watch":      (*exampleTest).watch,
 	}
 	siblings, err := filepath.Glob("../../examples/*/main.py")
@@ -191,6 +192,15 @@ func (e *exampleTest) elect() {
 	check(e.t, p.cmd.Process.Signal(syscall.SIGTERM))
 	p.wantExit(128 + int(syscall.SIGTERM))
 	e.lock("scheduler")
+}
+
+func (e *exampleTest) shards() {
+	check(e.t, e.client.SetPool(e.t.Context(), "orders", client.PoolConfig{Count: 1, Settle: time.Second}))
+	p := e.start()
+	p.expect(`working on shard 0 with token \d+`)
+	check(e.t, p.cmd.Process.Signal(syscall.SIGTERM))
+	p.wantExit(128 + int(syscall.SIGTERM))
+	e.lock("orders/0")
 }
 
 func (e *exampleTest) watch() {

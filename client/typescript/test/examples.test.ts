@@ -81,6 +81,16 @@ test("elect", async () => {
   assert.match(await b.line(), /^b is the leader/);
 });
 
+test("shards", async () => {
+  await using client = new Client({ ttl: 120_000 });
+  await client.setPool("orders", { count: 1, settle: 1000 });
+  await using a = start("shards");
+  assert.match(await a.line(), /^working on shard 0 with token/);
+  await using b = start("shards");
+  assert.equal(await a.stop(), 0);
+  assert.match(await b.line(), /^working on shard 0 with token/);
+});
+
 test("watch", async () => {
   await using client = new Client({ ttl: 120_000, identity: "worker" });
   const lock = await client.lock("jobs/a");

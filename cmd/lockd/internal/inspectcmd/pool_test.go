@@ -50,6 +50,7 @@ func TestPoolCommands(t *testing.T) {
 		{"ls p", 0, `\np +pool +0 .*\(pool, 0 members\)\n`},
 		{"why p -o json", 0, `"obstacle": "none"`},
 		{"why p --shared -o json", 0, `"obstacle": "other kind"`},
+		{"leader p", exit.Failure, `"p" is a pool; name one of its shards`},
 		{"pool delete p", 0, `deleted pool "p"`},
 		{"pool ls p", 0, `^$`},
 	} {
