@@ -137,7 +137,8 @@ func (c *Client) SetPool(ctx context.Context, name string, config PoolConfig) er
 		err = fmt.Errorf("count %d is not between 1 and %d", config.Count, locktypes.MaxPoolItems)
 	}
 	if err != nil {
-		return &Error{Code: uint16(wire.Invalid), Op: opSetPool, Name: name, Known: true, Err: wrapBoth(ErrInvalid, err)}
+		err = wrapBoth(ErrInvalid, err)
+		return &Error{Code: uint16(wire.Invalid), Op: opSetPool, Name: name, Known: true, Err: err}
 	}
 	err = c.sendPool(ctx, opSetPool, m)
 	if errors.Is(err, ErrWrongKind) {

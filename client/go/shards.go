@@ -37,7 +37,9 @@ const memberRequests = 8
 //
 // The option [Value] publishes a value, such as an address, with the membership and each shard.
 // [InSession], [LockDelay], [AtMost], [OnBreak] and [StopOnBreak] also apply.
-func (c *Client) RunShards(ctx context.Context, pool string, fn func(context.Context, *Lock) error, opts ...Option) error {
+func (c *Client) RunShards(
+	ctx context.Context, pool string, fn func(context.Context, *Lock) error, opts ...Option,
+) error {
 	shard := &acquireRequest{op: opShards, hasFunction: true}
 	if err := shard.init(c, []string{pool}, wire.Forever, opts); err != nil {
 		return err
@@ -78,7 +80,8 @@ type member struct {
 // runMember joins a pool and runs its shards. It returns the reason that the membership ended, after
 // all shards have stopped.
 func (c *Client) runMember(ctx context.Context, shard *acquireRequest, fn func(context.Context, *Lock) error) error {
-	join := &acquireRequest{op: opShards, hasFunction: true, session: shard.session, hooks: &holdHooks{stopOnBreak: true}}
+	join := &acquireRequest{op: opShards, hasFunction: true, session: shard.session}
+	StopOnBreak()(join)
 	join.msg = wire.Acquire{Names: shard.msg.Names, Mode: ModeShared, Wait: wire.Forever, Value: shard.msg.Value}
 	hold, err := c.lock(ctx, join.forPool(locktypes.Options{Join: true}))
 	if err != nil {

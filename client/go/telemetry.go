@@ -115,7 +115,8 @@ func (t *telemetry) endWait(
 ) {
 	defer span.End()
 	if req.op == opShards && r.outcome != nil {
-		span.SetAttributes(attribute.String("lockd.outcome", "move"), attribute.Int64("lockd.token", int64(r.outcome.Token)))
+		span.SetAttributes(attribute.String("lockd.outcome", "move"),
+			attribute.Int64("lockd.token", int64(r.outcome.Token)))
 		return
 	}
 	outcome, metricOpts := outcomeAcquired, t.acquired

@@ -77,7 +77,10 @@ type shares struct {
 	spare int
 }
 
-func (s shares) isBelow(shards int) bool { return shards < s.base || (shards == s.base && s.spare > 0) }
+func (s shares) isBelow(shards int) bool {
+	return shards < s.base || (shards == s.base && s.spare > 0)
+}
+
 func (s shares) isAbove(shards int) bool {
 	return shards > s.base+1 || (shards == s.base+1 && s.spare < 0)
 }

@@ -98,7 +98,9 @@ func (t *Table) indexShards(p *pool) {
 			m.kept.push(h.token, h)
 		}
 	}
-	slices.SortFunc(moving, func(a, b *hold) int { return cmp.Compare(a.details().item.moveKey, b.details().item.moveKey) })
+	slices.SortFunc(moving, func(a, b *hold) int {
+		return cmp.Compare(a.details().item.moveKey, b.details().item.moveKey)
+	})
 	p.moving = orderedList[hold]{}
 	for _, h := range moving {
 		p.moving.push(h.details().item.moveKey, h)
@@ -182,8 +184,8 @@ func (t *Table) retryElsewhere(h *hold) {
 			candidates = append(candidates, m)
 		}
 	}
-	if len(candidates) == 0 {
-		candidates = slices.DeleteFunc([]*member{p.member(g.member)}, func(m *member) bool { return !t.isRequesting(m) })
+	if m := p.member(g.member); len(candidates) == 0 && t.isRequesting(m) {
+		candidates = append(candidates, m)
 	}
 	if len(candidates) > 0 {
 		m := candidates[(h.token*fingerprintMultiplier>>32)%uint64(len(candidates))]

@@ -324,7 +324,8 @@ func TestStuckMemberKeepsOverdueShards(t *testing.T) {
 	env.run(time.Hour)
 	status, _ := env.table.Pool(poolName)
 	if len(stuck.shards) != 6 || len(joiner.shards) != 2 || status.Overdue != 2 {
-		t.Fatalf("the stuck member has %d shards and the new one %d, in %+v", len(stuck.shards), len(joiner.shards), status)
+		t.Fatalf("the stuck member has %d shards and the new one %d, in %+v",
+			len(stuck.shards), len(joiner.shards), status)
 	}
 	stuck.isStuck = false
 	env.run(0)

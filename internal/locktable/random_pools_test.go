@@ -77,7 +77,9 @@ func (gen *commandGen) poolConfig() locktable.PoolConfig {
 func disturbPool(env *poolEnv, gen *commandGen) {
 	env.clock += time.Duration(gen.rng.ExpFloat64() * float64(200*time.Millisecond))
 	gen.clock = env.clock
-	live := slices.DeleteFunc(slices.Clone(env.members), func(m *poolMember) bool { return m.token == 0 && len(m.shards) == 0 })
+	live := slices.DeleteFunc(slices.Clone(env.members), func(m *poolMember) bool {
+		return m.token == 0 && len(m.shards) == 0
+	})
 	_, exists := env.table.Pool(poolName)
 	switch k := gen.intN(100); {
 	case k < 2 || (!exists && k < 50):
@@ -115,7 +117,8 @@ func (gen *commandGen) outsiderCommand() locktable.Command {
 		case h.Lease != (session.ID{}) && gen.intN(2) == 0:
 			return &locktable.TakeLease{Name: name, ID: h.Lease, Token: h.Token, NewID: gen.id(), TTL: time.Second}
 		case h.Lease != (session.ID{}):
-			return &locktable.ReleaseLease{Name: name, ID: h.Lease, Token: h.Token, After: time.Duration(gen.intN(2)) * time.Second}
+			after := time.Duration(gen.intN(2)) * time.Second
+			return &locktable.ReleaseLease{Name: name, ID: h.Lease, Token: h.Token, After: after}
 		}
 	}
 	a, _ := gen.acquire().(*locktable.Acquire)

@@ -216,6 +216,16 @@ func (o *Options) Set(option Option) error {
 		o.Join = number != 0
 	case TagMember:
 		o.Member = number
+	default:
+		return o.setNodeOption(option)
+	}
+	return nil
+}
+
+// setNodeOption is like Set for the options that only nodes add.
+func (o *Options) setNodeOption(option Option) error {
+	number, data := option.Number, option.Data
+	switch option.Tag {
 	case TagPeriodStart:
 		o.Period.Start = number
 	case TagPeriodEnd:

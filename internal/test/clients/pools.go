@@ -3,7 +3,6 @@
 package clients
 
 import (
-	"fmt"
 	"sync/atomic"
 
 	client "github.com/lockd/lockd/client/go"
@@ -79,13 +78,13 @@ func itemLeasedToLostSession(fx *fixture) {
 func (d *driver) startShards(count int) (id int, shards []Response) {
 	d.fixture.Helper()
 	id = d.send(Request{Op: "shards", Name: "p", Value: "address"})
-	return id, d.nextShards(id, "entered", count)
+	return id, d.nextShards(id, count)
 }
 
-func (d *driver) nextShards(id int, event string, count int) (shards []Response) {
+func (d *driver) nextShards(id, count int) (shards []Response) {
 	d.fixture.Helper()
 	for range count {
-		shards = append(shards, d.next(id, event))
+		shards = append(shards, d.next(id, "entered"))
 	}
 	return shards
 }
@@ -105,7 +104,8 @@ func shardsMove(fx *fixture) {
 	firstID, shards := first.startShards(20)
 	checkEqual(fx, "count", shards[0].PoolCount, 20)
 	holder := fx.holder("p/" + shards[0].Item)
-	checkEqual(fx, "token and value", fmt.Sprint(holder.Token, string(holder.Value)), fmt.Sprint(shards[0].Token, "address"))
+	checkEqual(fx, "token", holder.Token, shards[0].Token)
+	checkEqual(fx, "value", string(holder.Value), "address")
 	checkEqual(fx, "value of the member", string(fx.holder("p").Value), "address")
 	checkEqual(fx, "the shard is marked as a candidate", holder.Origin.Candidate, true)
 
@@ -119,7 +119,7 @@ func shardsMove(fx *fixture) {
 	first.call(Request{Op: "finish", TargetID: firstID, Token: moving.Token})
 	checkEqual(fx, "moved item", second.next(secondID, "entered").Item, moving.Item)
 	first.finishShards(firstID, 9)
-	second.nextShards(secondID, "entered", 9)
+	second.nextShards(secondID, 9)
 
 	// A shutdown leaves the pool, and frees each shard after its function has returned.
 	shutdown := first.send(Request{Op: "shutdown", WaitMillis: new(int(longTTL.Milliseconds()))})
@@ -128,7 +128,7 @@ func shardsMove(fx *fixture) {
 	first.finishShards(firstID, 10)
 	first.wantSuccess(firstID)
 	checkEqual(fx, "drained", first.wantSuccess(shutdown).Drained, true)
-	second.nextShards(secondID, "entered", 10)
+	second.nextShards(secondID, 10)
 
 	second.call(Request{Op: "delete_pool", Name: "p"})
 	second.finishShards(secondID, 20)
@@ -165,7 +165,7 @@ func shardsSurviveSessionLoss(fx *fixture) {
 	fx.awaitLock("p", 0, 0)
 	d.proxy.reset(passAll)
 	d.finishShards(id, 2)
-	shards := d.nextShards(id, "entered", 2)
+	shards := d.nextShards(id, 2)
 
 	// A broken shard starts again, and a broken membership stops all shards.
 	fx.must(fx.otherClient.Break(fx.stepContext(), "p/"+shards[0].Item, shards[0].Token, client.BreakOptions{}))
@@ -173,7 +173,7 @@ func shardsSurviveSessionLoss(fx *fixture) {
 	checkEqual(fx, "restarted item", d.next(id, "entered").Item, shards[0].Item)
 	fx.must(fx.otherClient.Break(fx.stepContext(), "p", fx.holder("p").Token, client.BreakOptions{Grace: longTTL}))
 	d.finishShards(id, 2)
-	d.nextShards(id, "entered", 2)
+	d.nextShards(id, 2)
 }
 
 // moveOvertakesGrant delivers the move of a shard before its grant. A client that ignores such a move

@@ -345,7 +345,9 @@ var requestTypes = [256]Type{
 		allowReadOnly: true,
 		names:         adapt(func(m *wire.ListPools) []string { return []string{m.Prefix} }),
 		Filtered:      func(wire.Message) bool { return true },
-		query:         adapt(func(m *wire.ListPools) *Query { return &Query{ID: m.ID, Trace: m.Trace, Stale: m.Stale} }),
+		query: adapt(func(m *wire.ListPools) *Query {
+			return &Query{ID: m.ID, Trace: m.Trace, Stale: m.Stale}
+		}),
 	},
 	wire.TypeGetSession: {
 		method:        "lockd.v1.Session/Get",
