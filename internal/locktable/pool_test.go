@@ -412,7 +412,8 @@ func TestPoolGrantsNothingDuringEmbargo(t *testing.T) {
 	env.run(time.Minute)
 	ref := env.open()
 	a := env.acquire(ref, locktable.Options{Any: true})
-	if r := env.apply(a); r.Code != locktable.Queued || env.join() != nil || env.table.Work().Left {
+	env.apply(a)
+	if r, _ := env.table.Wait(ref, a.Seq); r.Code != locktable.Queued || env.join() != nil || env.table.Work().Left {
 		t.Fatalf("during the embargo: got %v with the work %+v", r.Code, env.table.Work())
 	}
 	env.apply(&locktable.EndEmbargo{Term: 1})
