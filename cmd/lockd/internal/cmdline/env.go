@@ -29,7 +29,8 @@ func (v UnknownVariable) String() string { return "unknown environment variable 
 
 // outputVariable matches the variables that lockd sets for a child process.
 var outputVariable = regexp.MustCompile(
-	`^LOCKD_(LOCK|TOKENS?|SESSION|TTL_MS|PREVIOUS(_TOKEN|_OUTCOME|_EXIT_CODE)?|SLOT|EVENT(_\w+)?|KEEPER)=`)
+	`^LOCKD_(LOCK|TOKENS?|SESSION|TTL_MS|PREVIOUS(_TOKEN|_OUTCOME|_EXIT_CODE)?|SLOT|ITEM|POOL_COUNT|` +
+		`EVENT(_\w+)?|KEEPER)=`)
 
 // binaryVariable selects the binary that the clients' test helpers run.
 const binaryVariable = "LOCKD_BINARY"

@@ -29,6 +29,9 @@ func LockOptions(f *cli.Context) []client.Option {
 	if f.Bool("shared") {
 		options = append(options, client.Shared())
 	}
+	if f.Bool("any") {
+		options = append(options, client.AnyItem())
+	}
 	if n := f.Int("slots"); n > 0 {
 		options = append(options, client.Slots(n))
 	}

@@ -17,7 +17,7 @@ import (
 func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Lock) []string {
 	vars := []string{
 		// Unambiguous, because names cannot contain "\n".
-		"LOCKD_LOCK=" + strings.Join(req.names, "\n"),
+		"LOCKD_LOCK=" + strings.Join(l.Names(), "\n"),
 		fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()),
 		tokensVariable + "=" + tokenList(l.Token()),
 		command.SessionVariable + "=" + l.Session().ID().String(),
@@ -31,6 +31,12 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 	if l.Slot() >= 0 {
 		vars = append(vars, fmt.Sprintf("LOCKD_SLOT=%d", l.Slot()))
 	}
+	if l.Item() != "" {
+		vars = append(vars, "LOCKD_ITEM="+l.Item())
+	}
+	if l.PoolCount() > 0 {
+		vars = append(vars, fmt.Sprintf("LOCKD_POOL_COUNT=%d", l.PoolCount()))
+	}
 	if identity := c.Flags.String("identity"); identity != "" {
 		vars = append(vars, command.IdentityVariable+"="+identity)
 	}
@@ -38,7 +44,10 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 	if parent := traceParent(ctx); parent != "" {
 		vars = append(vars, supervise.TraceParentVariable+"="+parent)
 	}
-	env := supervise.MergeEnv(os.Environ(), vars)
+	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { // these describe an enclosing lock
+		return strings.HasPrefix(v, "LOCKD_ITEM=") || strings.HasPrefix(v, "LOCKD_POOL_COUNT=")
+	})
+	env := supervise.MergeEnv(inherited, vars)
 	if req.isService { // systemd accepts notifications only from lockd
 		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, service.SocketVariable+"=") })
 	}

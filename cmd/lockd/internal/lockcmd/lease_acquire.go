@@ -30,6 +30,7 @@ func leaseAcquireCommand(p *command.Program) *cli.Command {
 				Usage: "Acquire one of `N` semaphore slots",
 			},
 			allFlag(),
+			anyFlag(),
 			expectEveryFlag(),
 			&cli.DurationFlag{
 				Name:  "lock-delay",
@@ -51,6 +52,7 @@ Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h --try) || exit
 ref=$(lockd lease acquire jobs/etl --every '@daily UTC') || exit  # 79 if done
 lockd lease acquire gpu --slots 4 -o json
+lockd lease acquire --any gpus -o json    # "item" names the item of the pool
 lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
 		Action: action(p, runLeaseAcquire),
 	}
@@ -75,7 +77,9 @@ type leaseView struct {
 	ValidUntil        string `json:"valid_until"`
 	PreviousEndReason string `json:"previous,omitempty"`
 	apitypes.PreviousResult
-	Names []string `json:"names,omitempty"` // set only if several locks were acquired
+	Names     []string `json:"names,omitempty"` // set only if several locks were acquired
+	Item      string   `json:"item,omitempty"`  // set only by --any
+	PoolCount int      `json:"pool_count,omitempty"`
 }
 
 // printLease prints the reference to standard output and the details to standard error.
@@ -99,6 +103,8 @@ func printLease(c *command.Context, l *client.Lease, ttl time.Duration) error {
 			previousEndReason,
 			apitypes.NewPreviousResult(l.PreviousResult()),
 			names,
+			l.Item(),
+			l.PoolCount(),
 		})
 	}
 	c.Infof("leased %s until %s, token %d%s", apitypes.QuoteList(l.Names()),
@@ -160,6 +166,9 @@ func (c *runner) parseLeaseRequest() (*lockRequest, error) {
 		return nil, c.UsageErrorf("missing NAME")
 	}
 	f := c.Flags
-	req := &lockRequest{names: names, multiLock: f.Bool("all"), wait: parseWaitPolicy(f), ttl: client.DefaultTTL}
+	req := &lockRequest{
+		names: names, multiLock: f.Bool("all"), anyItem: f.Bool("any"), wait: parseWaitPolicy(f),
+		ttl: client.DefaultTTL,
+	}
 	return req, c.completeRequest(req)
 }

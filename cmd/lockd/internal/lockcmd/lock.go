@@ -34,6 +34,8 @@ The command receives these environment variables:
                           to the resource that the lock protects
   LOCKD_LOCK              The lock's name; with --all, one per line
   LOCKD_SLOT              With --slots, the slot number, starting at 0
+  LOCKD_ITEM              With --any, the item; LOCKD_LOCK is then POOL/ITEM
+  LOCKD_POOL_COUNT        With --any, the pool's count, if it has one
   LOCKD_SESSION           The ID of the session that holds the lock
   LOCKD_TTL_MS            The session's TTL in milliseconds
   LOCKD_ENDPOINTS         The addresses of the nodes
@@ -96,6 +98,7 @@ lockd lock db/migrate --wait 30s -- ./migrate.sh        # give up after 30s
 lockd lock cache --try -E 0 -- ./refresh.sh             # skip if held
 lockd lock mail --at-least 50s -- ./mail.sh             # rate limit
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore
+lockd lock --any gpus -c './train.sh "$LOCKD_ITEM"'     # a free item of a pool
 lockd lock config --shared -c 'cat config | ./check'
 lockd lock --all accounts/1 accounts/2 -- ./transfer.sh
 # In the crontab of every host, run a job until one of them succeeds:
@@ -118,6 +121,7 @@ func Lock(p *command.Program) *cli.Command {
 			&cli.IntFlag{Name: "slots", Usage: "Acquire one of `N` semaphore slots"},
 			&cli.IntFlag{Name: "take", Usage: "With --slots N, acquire `K` of the N slots", DefaultText: "1"},
 			allFlag(),
+			anyFlag(),
 			&cli.IntFlag{
 				Name: "for",
 				Usage: "Run no command; hold the lock in the background until the process with this `PID` exits. " +
@@ -135,7 +139,7 @@ func runLock(ctx context.Context, c *runner) error {
 	}
 	if err := c.findCommand(req); err != nil {
 		code := c.ReportError(err) // first, because the report can take until the timeout
-		if code != exit.Usage {
+		if code != exit.Usage && !req.anyItem {
 			c.reportNotStarted(ctx, req, code)
 		}
 		return &exit.Error{Code: code}
@@ -172,6 +176,7 @@ func (c *runner) acquireAndRun(
 		return err
 	})
 	if l != nil {
+		req.names = l.Names() // a pool has granted the lock of an item
 		defer func() { err = cmp.Or(c.unlock(ctx, req, l, sigs), err) }()
 	}
 	if errors.Is(err, client.ErrLockLost) { // the hold ended while a message about the wait blocked
@@ -251,6 +256,7 @@ func (c *runner) withSession(
 	}
 	if err == nil {
 		err = checkStillHeld(ctx, cl, req, f(ctx, cl, s, sigs))
+		err = explainWrongKind(ctx, cl, req, err)
 	}
 	return errors.Join(explainSignal(req, err), c.Disconnect(ctx, cl))
 }
@@ -324,6 +330,8 @@ func (c *runner) notAcquired(req *lockRequest, cause error) error {
 		return c.missedError(req, cause)
 	case c.Quiet:
 		return &exit.Error{Code: req.wait.conflictExitCode} // no message, because cron emails any output
+	case req.anyItem:
+		return noFreeItemError(req)
 	}
 	var reasons []string
 	if req.wait.maxWait > 0 {
@@ -390,7 +398,9 @@ type grantView struct {
 	QueuedBehind      int      `json:"behind"` // requests still queued at the grant
 	PreviousEndReason string   `json:"previous"`
 	apitypes.PreviousResult
-	Slot *int `json:"slot,omitempty"`
+	Slot      *int   `json:"slot,omitempty"`
+	Item      string `json:"item,omitempty"`
+	PoolCount int    `json:"pool_count,omitempty"`
 }
 
 func (c *runner) printGrant(l *client.Lock) error {
@@ -402,6 +412,8 @@ func (c *runner) printGrant(l *client.Lock) error {
 		QueuedBehind:      l.Behind(),
 		PreviousEndReason: l.Previous().How.String(),
 		PreviousResult:    apitypes.NewPreviousResult(l.PreviousResult()),
+		Item:              l.Item(),
+		PoolCount:         l.PoolCount(),
 	}
 	if c.Flags.IsSet("slots") {
 		if n := l.Slot(); n >= 0 {

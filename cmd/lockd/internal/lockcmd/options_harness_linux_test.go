@@ -111,12 +111,23 @@ func (c *pairCase) has(option string) bool {
 	return slices.Contains(c.options(), option)
 }
 
-func (c *pairCase) newName() string { return fmt.Sprint("pair/", c.node.nameCounter.Add(1)) }
+// newName returns the name of a new lock. With --any, that is the only item of a new pool.
+func (c *pairCase) newName() string {
+	name := fmt.Sprint("pair/", c.node.nameCounter.Add(1))
+	if !c.has("any") {
+		return name
+	}
+	setPool(c.t, c.node.client, name, client.PoolConfig{Count: 1})
+	return name + "/0"
+}
+
+// requestedName returns the name with which lockd requests a lock.
+func (c *pairCase) requestedName(name string) string { return strings.TrimSuffix(name, "/0") }
 
 // arguments returns the command line for the named lock. The extra flags follow the case's own
 // options, and therefore override them.
 func (c *pairCase) arguments(name, script string, pid int, extra ...string) []string {
-	args := []string{"-e", c.node.endpoint, "--timeout", clitest.Timeout.String(), c.subcommand, name}
+	args := []string{"-e", c.node.endpoint, "--timeout", clitest.Timeout.String(), c.subcommand, c.requestedName(name)}
 	for _, option := range c.options() {
 		args = append(args, strings.Fields(optionSpecs()[option].args)...)
 		switch option {
@@ -270,7 +281,7 @@ func (c *pairCase) observeHold() *holdObservation {
 		t.Fatal(err)
 	}
 	clitest.WaitFor(t, "the proxy to record the request", func() bool {
-		request, ok := c.node.requests.Load(r.name)
+		request, ok := c.node.requests.Load(c.requestedName(r.name))
 		h.request, _ = request.(wire.Acquire)
 		return ok
 	})

@@ -52,6 +52,7 @@ func optionSpecs() map[string]optionSpec {
 			check:          func(h *holdObservation) bool { return len(h.holder.Slots) == 2 },
 		},
 		"all":      {args: "--all", check: func(h *holdObservation) bool { return len(h.holder.Names) == 2 }},
+		"any":      {args: "--any", check: func(h *holdObservation) bool { return h.holder.PoolCount == 1 }},
 		"priority": {args: "--priority 7", check: func(h *holdObservation) bool { return h.request.Priority == 7 }},
 		"ttl":      {args: "--ttl 9m", check: func(h *holdObservation) bool { return h.session.TTL == 9*time.Minute }},
 		"grace": {
@@ -101,6 +102,13 @@ func optionSpecs() map[string]optionSpec {
 var optionConflicts = []struct{ a, b, wordA, wordB string }{
 	{"shared", "take", "--shared", "--take"},
 	{"shared", "slots", "--shared", "--slots"},
+	{"any", "shared", "--any", "--shared"},
+	{"any", "slots", "--any", "--slots"},
+	{"any", "all", "--any", "--all"},
+	{"any", "every", "--any", "--every"},
+	{"any", "expect-every", "--any", "--expect-every"},
+	{"any", "at-least", "--any", "--at-least"},
+	{"any", "for", "--any", "--for"},
 	{"try", "wait", "--try", "--wait"},
 	{"command", withCommand, "-c ", "COMMAND"},
 	{"for", "command", "--for", "--command"},
@@ -202,6 +210,9 @@ func (c *pairCase) checkContended(message string) {
 		extra = []string{"--wait", "10ms"}
 	} else if !c.has("try") {
 		extra = []string{"--try"}
+	}
+	if c.has("any") && strings.HasPrefix(message, "held by") {
+		message = noFreeItem
 	}
 	if c.isRun(!c.has("wait")) {
 		message = `blocks it (held by "the-test")`

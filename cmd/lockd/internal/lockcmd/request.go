@@ -20,6 +20,7 @@ type lockRequest struct {
 	argv        []string // empty if there is no command
 	options     []client.Option
 	multiLock   bool
+	anyItem     bool // from --any
 	wait        waitPolicy
 	ttl         time.Duration
 	grace       time.Duration // the session's disconnect grace period
@@ -57,7 +58,7 @@ func (req *lockRequest) minTimeToExpiry() time.Duration {
 func (c *runner) parseLockRequest() (*lockRequest, error) {
 	f := c.Flags
 	req := &lockRequest{
-		multiLock: f.Bool("all"), wait: parseWaitPolicy(f),
+		multiLock: f.Bool("all"), anyItem: f.Bool("any"), wait: parseWaitPolicy(f),
 		ttl: f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"),
 		minHold: f.Duration("at-least"), maxHold: f.Duration("at-most"), retryFailed: f.Bool("retry-failed"),
 		pid: f.Int("for"),
@@ -79,8 +80,8 @@ func (c *runner) parseLockRequest() (*lockRequest, error) {
 // completeRequest validates req, and sets its period and its client options.
 func (c *runner) completeRequest(req *lockRequest) error {
 	steps := []func(*lockRequest) error{
-		c.checkScheduleQuotes, c.validateLockFlags, c.validateCommandFlags, c.validateScheduleFlags,
-		c.validateJobFlags, c.selectPeriod,
+		c.checkScheduleQuotes, c.validateAnyFlag, c.validateLockFlags, c.validateCommandFlags,
+		c.validateScheduleFlags, c.validateJobFlags, c.selectPeriod,
 	}
 	for _, step := range steps {
 		if err := step(req); err != nil {

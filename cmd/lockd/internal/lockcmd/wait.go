@@ -39,7 +39,9 @@ const (
 func (c *runner) handleQueued(req *lockRequest, q client.QueueInfo) {
 	c.wasQueued = true
 	holders := "held"
-	if len(q.Holders) > 0 {
+	if req.anyItem { // the holders of a pool are its members
+		holders = noFreeItem
+	} else if len(q.Holders) > 0 {
 		holders = "held by " + apitypes.DescribeHolders(q.Holders, len(q.Holders))
 	}
 	position := "next in the queue"
@@ -155,7 +157,7 @@ func formatWaitStatus(e client.Explanation, width int) string {
 	case e.Holds > 0:
 		prefix = "longer than usual; " + prefix
 	}
-	if e.Obstacle != client.ObstacleHeld || len(e.Lock.Holders) == 0 {
+	if e.Obstacle != client.ObstacleHeld || len(e.Lock.Holders) == 0 || e.Lock.Pool != nil {
 		return prefix + formatObstacle(e, "")
 	}
 	h := e.Lock.Holders[0]
@@ -194,6 +196,8 @@ func formatWaitReason(explanation client.Explanation) string {
 func formatObstacle(explanation client.Explanation, position string) string {
 	text := apitypes.ExplainObstacle(explanation, position)
 	switch {
+	case explanation.Lock.Pool != nil && explanation.Obstacle != client.ObstacleRestore:
+		text = noFreeItem + position
 	case explanation.Obstacle == client.ObstacleHeld && apitypes.IsOnlyRetained(explanation.Lock):
 		text = describeRetained(explanation.Lock) + position
 	// The request is first in this lock's queue, but also needs the locks in Elsewhere.
