@@ -1,6 +1,7 @@
 package proctree
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"syscall"
@@ -19,6 +20,9 @@ type Command struct {
 	// command is an auxiliary one that runs beside it, writes both streams to Output and has no
 	// input. If its guardian is killed, only its process group is killed too.
 	Output *os.File
+	// Group must be set if the caller runs several main commands at a time. They have no input. If
+	// one's guardian is killed, the other trees keep running.
+	Group *Group
 	// Terminal is standard input or output, if that is a terminal on which the command should run
 	// in the foreground. Otherwise it is nil.
 	Terminal *os.File
@@ -35,11 +39,12 @@ type Command struct {
 
 // openStreams returns the standard input, output and error of c. Call release after the start.
 func (c Command) openStreams() (streams []*os.File, release func(), err error) {
-	if c.Output == nil {
+	if c.Output == nil && c.Group == nil {
 		return []*os.File{os.Stdin, os.Stdout, os.Stderr}, func() {}, nil
 	}
 	null, err := os.Open(os.DevNull)
-	return []*os.File{null, c.Output, c.Output}, func() { _ = null.Close() }, err
+	streams = []*os.File{null, cmp.Or(c.Output, os.Stdout), cmp.Or(c.Output, os.Stderr)}
+	return streams, func() { _ = null.Close() }, err
 }
 
 // EventKind identifies the type of an Event.

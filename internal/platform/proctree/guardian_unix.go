@@ -50,6 +50,8 @@ type guardian struct {
 	inCommandGroup bool
 	// commandRunning is true until the command has been reaped.
 	commandRunning bool
+	// hasSiblings is true if the command belongs to a Group.
+	hasSiblings bool
 
 	// childExits receives SIGCHLD. It is separate from signals, which can be full.
 	childExits chan os.Signal
@@ -244,6 +246,8 @@ func (g *guardian) handleRequest(req request) {
 		if !g.commandRunning {
 			g.killAll()
 		}
+	case opGroup:
+		g.hasSiblings = true
 	case opKill:
 		g.killAll()
 	case opKillIn:

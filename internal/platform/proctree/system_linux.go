@@ -166,7 +166,12 @@ func (p process) signal(s syscall.Signal) error {
 	return handle.Signal(s)
 }
 
-func (g *guardian) descendants() []process { return descendants() }
+func (g *guardian) descendants() []process {
+	if g.hasSiblings {
+		return walkDescendants()
+	}
+	return descendants()
+}
 
 // waitChild reaps a child that has exited or reports one that has stopped, without blocking. It
 // first inspects the command, whose signal settings are visible only until it is reaped.

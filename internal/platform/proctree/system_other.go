@@ -93,6 +93,8 @@ func killOrphans(group int) {
 	}
 }
 
+func (*Group) killOrphans(processGroup int) { killOrphans(processGroup) }
+
 // systemClock always returns 0, because package syscall has no monotonic clock on this system. A
 // deadline is therefore relative to the time at which the guardian receives it.
 func systemClock() time.Duration { return 0 }

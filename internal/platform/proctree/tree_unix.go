@@ -24,7 +24,8 @@ type Tree struct {
 
 	guardian        *os.Process
 	conn            *os.File
-	isAuxiliary     bool // see Command.Output
+	isAuxiliary     bool   // see Command.Output
+	group           *Group // see Command.Group
 	keepRunningOnce sync.Once
 }
 
@@ -46,12 +47,13 @@ const (
 	opKill   = "kill"
 	opKillIn = "kill-in"
 	opDetach = "leave"
+	opGroup  = "group"
 )
 
 // Start starts a command under a guardian. If the command cannot be executed, the error is a
 // syscall.Errno or ErrDeadline.
 func Start(c Command) (*Tree, error) {
-	t, err := startGuardian(c)
+	t, err := c.Group.startGuardian(c)
 	if err != nil {
 		return nil, fmt.Errorf("start guardian: %w", err)
 	}
@@ -63,6 +65,7 @@ func Start(c Command) (*Tree, error) {
 	if _, err := fmt.Fscanf(r, startedFormat, &t.PID, &errno); err != nil || errno != 0 {
 		_ = t.conn.Close()
 		state, _ := t.guardian.Wait()
+		t.group.remove(t)
 		if errno == errLate {
 			return nil, ErrDeadline
 		}
@@ -71,6 +74,9 @@ func Start(c Command) (*Tree, error) {
 		}
 		t.killUnguarded() // the command may have started
 		return nil, fmt.Errorf("start guardian: process exited: %v", state)
+	}
+	if t.group != nil {
+		t.sendRequest(opGroup, 0)
 	}
 	events := make(chan Event)
 	t.Events = events
@@ -155,6 +161,7 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 		events <- e
 	}
 	_, _ = t.guardian.Wait() // the status is unavailable if SIGCHLD is ignored
+	t.group.remove(t)
 	// If the guardian was killed, the kernel has killed the command too, unless it had already
 	// exited. This process has adopted the command's descendants and must kill them.
 	if !exited || !finished {
@@ -167,6 +174,8 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 // killUnguarded kills the processes that a dead guardian has left behind.
 func (t *Tree) killUnguarded() {
 	switch {
+	case t.group != nil:
+		t.group.killOrphans(t.PID)
 	case !t.isAuxiliary:
 		killOrphans(t.PID)
 	case t.PID != 0: // the descendants of this process include the main command

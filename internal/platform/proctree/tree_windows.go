@@ -17,6 +17,9 @@ const (
 	exitReportDelay = 100 * time.Millisecond // as on Unix
 )
 
+// A Group lets a process run several commands at a time. Their jobs are independent of each other.
+type Group struct{}
+
 // Tree is a running command and its descendants.
 type Tree struct {
 	// Events is closed when the whole tree has exited, or after Detach.
