@@ -239,9 +239,9 @@ func (c *Context) mayBeIntended(name string) bool {
 	switch {
 	case name == "", c.IsOneOf("health"): // a failed health check would restart a working node
 		return false
-	case c.IsOneOf("lock", "elect", "lease") && os.Getenv(SessionVariable) != "":
+	case c.IsOneOf("lock", "elect", "shards", "lease") && os.Getenv(SessionVariable) != "":
 		return false // a nested command inherits the variables that were meant for the outer one
-	case c.IsOneOf("lock", "elect", "lease") && slices.Contains(holdFlags, name):
+	case c.IsOneOf("lock", "elect", "shards", "lease") && slices.Contains(holdFlags, name):
 		return true
 	default:
 		return len(cmdline.EnvVars(cmdline.Lookup(c.Line.Flags(), name))) > 0

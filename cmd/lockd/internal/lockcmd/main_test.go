@@ -20,7 +20,7 @@ func TestMain(m *testing.M) {
 
 // commands returns the commands of the lockd that these tests run.
 func commands(p *command.Program) []*cli.Command {
-	return append(inspectcmd.Commands(p), Lock(p), Elect(p), Lease(p))
+	return append(inspectcmd.Commands(p), Lock(p), Elect(p), Shards(p), Lease(p))
 }
 
 // runInProcess runs lockd in the test process.

@@ -13,7 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-// A lockRequest is the parsed command line of lock, elect or lease acquire.
+// A lockRequest is the parsed command line of lock, elect, shards or lease acquire.
 type lockRequest struct {
 	names       []string
 	path        string   // executable of the command
@@ -97,7 +97,7 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 	switch f := c.Flags; {
 	case len(req.names) == 0:
 		return c.UsageErrorf("missing lock name before --")
-	case len(req.names) > 1 && c.Flags.Command.Name == "elect":
+	case len(req.names) > 1 && c.IsOneOf("elect", "shards"):
 		return c.UnexpectedArg(req.names[1], ": put the command after --")
 	case len(req.names) > 1 && !req.multiLock && c.IsOneOf("lease"):
 		return c.UnexpectedArg(req.names[1], ": use --all for several locks")

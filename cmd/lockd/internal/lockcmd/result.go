@@ -28,16 +28,20 @@ func commandResult(r supervise.Result) client.Result {
 	return result
 }
 
-// report sets the result that the release of l reports. A command that lockd has stopped for any
-// reason but a break or a yield was stuck or about to lose its lock, so the hold must end as
-// expired.
+// report sets the result that the release of l reports.
 func (c *runner) report(l *client.Lock, result client.Result, stopCause error) {
 	if stuck, ok := errors.AsType[supervise.StuckError](stopCause); ok {
 		result.Message = stuck.Error()
 	}
 	c.succeeded = result.Outcome == client.OutcomeSucceeded
 	_ = l.SetResult(result) // the outcome is valid
-	c.forfeits = stopCause != nil && !errors.Is(stopCause, client.ErrBroken) && !errors.Is(stopCause, client.ErrYielded)
+	c.forfeits = mustForfeit(stopCause)
+}
+
+// mustForfeit reports whether a hold must end as expired. A command that lockd has stopped for any
+// reason but a break or a yield was stuck or about to lose its lock.
+func mustForfeit(stopCause error) bool {
+	return stopCause != nil && !errors.Is(stopCause, client.ErrBroken) && !errors.Is(stopCause, client.ErrYielded)
 }
 
 // previousHold is the part of a grant that describes the hold before it.

@@ -21,8 +21,8 @@ const statusInterval = 500 * time.Millisecond
 
 const waitingForCluster = "waiting for the cluster"
 
-// A serviceStatus reports the role of a candidate with --service to systemd and to the log. The
-// methods set, standBy and lead do nothing on a nil serviceStatus.
+// A serviceStatus reports the role of a candidate or member with --service to systemd and to the
+// log. The methods set, standBy, poll and lead do nothing on a nil serviceStatus.
 type serviceStatus struct {
 	c        *command.Context
 	election string
@@ -58,6 +58,12 @@ func (s *serviceStatus) set(status string) {
 
 // standBy reports whether a queued candidate is in contact with the cluster, until stop is called.
 func (s *serviceStatus) standBy(ctx context.Context, session *client.Session) (stop func()) {
+	return s.poll(ctx, session, func() string { return fmt.Sprintf("standing by in election %q", s.election) })
+}
+
+// poll reports the result of status, or that session has no contact with the cluster, until stop is
+// called.
+func (s *serviceStatus) poll(ctx context.Context, session *client.Session, status func() string) (stop func()) {
 	if s == nil {
 		return func() {}
 	}
@@ -66,7 +72,7 @@ func (s *serviceStatus) standBy(ctx context.Context, session *client.Session) (s
 	poller.Go(func() {
 		for isPolling := true; isPolling; isPolling = sleep.For(pollCtx, statusInterval) {
 			if time.Now().Before(session.ValidUntil()) {
-				s.set(fmt.Sprintf("standing by in election %q", s.election))
+				s.set(status())
 			} else {
 				s.set(waitingForCluster)
 			}

@@ -25,7 +25,7 @@ func startChild(cmd proctree.Command) (*child, error) {
 	// Give the command the terminal if either stdin or stdout refers to it. Stdout counts because a
 	// pager reads from the terminal even if its stdin is a pipe.
 	for _, f := range []*os.File{os.Stdout, os.Stdin} {
-		if fd := int(f.Fd()); output.IsForeground(fd) {
+		if fd := int(f.Fd()); cmd.Group == nil && output.IsForeground(fd) {
 			cmd.Terminal, ttyFD = f, fd
 		}
 	}

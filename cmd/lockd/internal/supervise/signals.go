@@ -14,6 +14,8 @@ type Signals struct {
 	C chan os.Signal
 	// HangupReloads is true if SIGHUP is a request to reload, which does not interrupt a wait.
 	HangupReloads bool
+	// OnOther, if not nil, receives the signals that do not cancel the result of Context.
+	OnOther func(os.Signal)
 }
 
 // signalBuffer is the number of unhandled signals to buffer. Further signals are dropped.
@@ -53,6 +55,9 @@ func (s *Signals) Context(ctx context.Context) (context.Context, func()) {
 						s.requeue(sig)
 					}
 					return
+				}
+				if s.OnOther != nil {
+					s.OnOther(sig)
 				}
 			case <-ctx.Done():
 				return

@@ -48,6 +48,8 @@ type Supervisor struct {
 	// messages about its exit have been logged.
 	CloseLog func()
 
+	group         *proctree.Group // set by Group.Run
+	shutdown      shutdown
 	child         *child
 	messages      chan<- func() // pending calls of Logf
 	killAt        time.Time     // when the guardian sends SIGKILL
@@ -95,6 +97,7 @@ func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
 	}
 	c, err := startChild(proctree.Command{
 		Path: path, Args: argv, Env: env, WaitForDescendants: s.WaitForDescendants, Deadline: s.killAt,
+		Group: s.group,
 	})
 	if errors.Is(err, proctree.ErrDeadline) {
 		return Result{Code: exit.LockLost, LossErr: cmp.Or(s.Hold.Err(), errSlowStart)}, nil
@@ -158,6 +161,10 @@ func (s *Supervisor) watch(c *child) Result {
 		case r := <-s.StopRequests:
 			s.stopDeadline = earliest(s.stopDeadline, r.Deadline)
 			s.stop(r.Cause, "")
+		case <-s.shutdown.requested:
+			s.startShutdown()
+		case <-s.shutdown.killTimer:
+			s.endShutdown()
 		case err := <-checkFailure:
 			s.handleFailedCheck(err)
 		case <-holdDone:
