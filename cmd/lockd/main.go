@@ -51,6 +51,7 @@ func commands(p *command.Program) []*cli.Command {
 	return slices.Concat([]*cli.Command{
 		lockcmd.Lock(p),
 		lockcmd.Elect(p),
+		lockcmd.Shards(p),
 		lockcmd.Lease(p),
 		lockadmincmd.Break(p),
 		lockadmincmd.Slots(p),
