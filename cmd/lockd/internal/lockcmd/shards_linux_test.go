@@ -21,7 +21,8 @@ import (
 
 // stubbornShard is a script that starts a daemon, and prints its own item, the PID of its guardian
 // and that of the daemon. Both processes ignore SIGTERM.
-const stubbornShard = `trap '' TERM; (setsid sleep 100 & echo $LOCKD_ITEM $PPID $! >&3); exec sleep 100`
+const stubbornShard = `exec >/dev/null 2>&1; trap '' TERM
+	(setsid sleep 100 & echo $LOCKD_ITEM $PPID $! >&3); exec sleep 100`
 
 // A shardProcess is a line that stubbornShard has printed.
 type shardProcess struct{ guardian, daemon int }
@@ -177,7 +178,7 @@ func TestShardRestartsAfterItsDaemon(t *testing.T) {
 	setShards(t, c, 1)
 	p := clitest.NewProcess(t, endpoint, "shards", "p", "--value", "v", "-c",
 		`if [ -s daemon ] && kill -0 $(cat daemon) 2>/dev/null; then echo alive; fi
-		setsid sleep 100 & echo $! >daemon
+		setsid sleep 100 >/dev/null 2>&1 & echo $! >daemon
 		echo $LOCKD_LOCK $LOCKD_ITEM $LOCKD_POOL_COUNT $LOCKD_PREVIOUS_OUTCOME $LOCKD_PREVIOUS_EXIT_CODE
 		case $LOCKD_PREVIOUS_EXIT_CODE in 0) exit 3;; 3) kill -KILL $$;; 137) echo last >&2; wait;; esac`)
 	p.Dir = t.TempDir()
