@@ -128,6 +128,7 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 	examples := map[string]string{
 		"lock":            "lock a/free",
 		"elect":           "elect a/free -- true",
+		"shards":          "shards a/none -- true",
 		"bench":           "bench --clients 1 --time 1ms",
 		"bench --lock":    "bench --lock a/hot --clients 9 --time 1ms",
 		"lease acquire":   "lease acquire a/new",
