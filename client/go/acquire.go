@@ -335,6 +335,7 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 			err = withOneClass(errors.Join(err, unlockErr))
 		case unlockErr != nil && l.successState() != noSuccess:
 			err = withOneClass(errors.Join(err, unlockErr))
+		case l.req.op == opShards && ctx.Err() != nil: // many releases can take a while, and Close awaits them
 		case unlockErr != nil:
 			c.log.warnRarely("the release of a lock is not confirmed; it stays held at most until its session ends",
 				"lock", l.Name(), "error", unlockErr)
