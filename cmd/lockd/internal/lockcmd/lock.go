@@ -98,7 +98,7 @@ lockd lock db/migrate --wait 30s -- ./migrate.sh        # give up after 30s
 lockd lock cache --try -E 0 -- ./refresh.sh             # skip if held
 lockd lock mail --at-least 50s -- ./mail.sh             # rate limit
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore
-lockd lock --any gpus -c './train.sh "$LOCKD_ITEM"'     # a free item of a pool
+lockd lock --any gpus -c './train.sh "$LOCKD_ITEM"'     # any item of a pool
 lockd lock config --shared -c 'cat config | ./check'
 lockd lock --all accounts/1 accounts/2 -- ./transfer.sh
 # In the crontab of every host, run a job until one of them succeeds:

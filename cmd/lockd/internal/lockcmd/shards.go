@@ -40,7 +40,7 @@ docs/supervision.md has the details and the cost of each shard.
 
 Examples:
 lockd shards orders -- ./worker                 # run this on every host
-lockd shards tenants -c './sync --tenant "$LOCKD_ITEM"'
+lockd shards tenants -c './sync.sh "$LOCKD_ITEM"'
 lockd shards orders --value "$(hostname):8080" -- ./worker`
 
 // Shards returns the command "lockd shards".
