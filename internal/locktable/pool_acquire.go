@@ -131,6 +131,9 @@ func (t *Table) grantItemTo(w *waiter, p *pool, name string, failures uint32) {
 	t.removeFromQueues(w)
 	x := &holdExtra{delay: w.delay, leaseID: wx.leaseID, ttl: wx.ttl, value: w.value, metadata: w.metadata}
 	r := t.grantItem(p, name, w.session, w.owner, x, itemGrant{member: wx.member, failures: failures})
+	if wx.member == 0 { // A member's request is queued in advance, so its age is not a wait for the shard.
+		t.out.setWaited(1, max(t.now-w.since, 1))
+	}
 	t.finishWaiter(w, t.withItem(r))
 }
 
