@@ -104,7 +104,7 @@ func (l *Log) Count(t Table, events []locktable.Event) {
 			}
 		case e.Kind == locktable.HoldStarted:
 			l.allLocks.addWait(e.Waited)
-		case e.Kind == locktable.WaitFailed && !wasStandby(e):
+		case e.IsFailedWait() && !wasStandby(e):
 			l.allLocks.addWait(e.At - e.Since)
 		}
 	}
