@@ -85,3 +85,11 @@ run {{monitoring: --every}}
 grep '^jobs/report  *succeeded' "$out"
 run {{monitoring: forget jobs/report}}
 run {{monitoring: unmonitored}}
+
+run {{pools: --any}}
+grep -x 'testing with staging-.' "$out"
+. {{pools: lockd shards}} >shards.log &
+await grep -x 'working on shard 7' shards.log
+run {{pools: pool show}}
+grep '^7  *held' "$out"
+lockd pool delete orders
