@@ -38,5 +38,8 @@
 // uses neither the log nor the model. An inconclusive search counts as a violation, and so does a
 // run with too little activity.
 //
+// The model has no pools. Check compares the functions of shards with the log's grants, and
+// verifies their validity intervals, the order of their tokens and their counts.
+//
 // All checks except the Porcupine search take O(n log n) time.
 package checker

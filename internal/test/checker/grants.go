@@ -119,12 +119,13 @@ type queueEntry struct {
 
 // checkQueueOrder checks that waiters are granted locks in FIFO order. If request B is sent after
 // request A was reported as queued, B must receive a higher token. A request for several locks is
-// exempt and may be overtaken, because it may be blocked on a different lock.
+// exempt and may be overtaken, because it may be blocked on a different lock. So is a request for a
+// pool, which serves its members by their shares.
 func checkQueueOrder(t *traffic, r *report) {
 	requests, waiters := map[string][]queueEntry{}, map[string][]queueEntry{}
 	for _, req := range t.commands {
 		m, ok := req.message.(*wire.Acquire)
-		if !ok {
+		if !ok || isPoolRequest(m) {
 			continue
 		}
 		p := queueEntry{queuedAt: forever, call: req.call}
@@ -194,6 +195,10 @@ func (rp *replayer) checkOperations(operations []Operation) {
 			if !o.Reentrant {
 				rp.points = append(rp.points,
 					linearizationPoint{index: g.index, rank: rankEffect, call: o.Call, received: o.Return, detail: o})
+			}
+		case Shard:
+			if g := rp.grants[o.Token]; g == nil || !sameNames(g.names, o.Keys) {
+				rp.report.add("lost", fmt.Sprintf("the log does not grant token %d for %s", o.Token, o.Keys[0]), o)
 			}
 		case Release:
 			g, ok := rp.grants[o.Token]

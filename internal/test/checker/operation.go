@@ -20,6 +20,7 @@ const (
 	Held     Kind = "held"      // at time Call, Token is valid until ValidUntil
 	Lost     Kind = "lost"      // the process detected the loss of Token
 	Write    Kind = "write"     // increment resource Keys[0], fenced by Token
+	Shard    Kind = "shard"     // run the function of the shard Keys[0], which was granted with Token
 )
 
 // Mode is the mode in which a lock is held.
@@ -56,6 +57,9 @@ type Operation struct {
 	Try   bool     `json:"try,omitempty"`   // the Acquire does not wait
 	// Reentrant is set for an Acquire that may reenter an existing hold and return its token.
 	Reentrant bool `json:"reentrant,omitempty"`
+	// Pool and PoolCount describe the grant of a Shard.
+	Pool      string `json:"pool,omitempty"`
+	PoolCount int    `json:"pool_count,omitempty"`
 
 	Call   int64 `json:"-"` // start time
 	Return int64 `json:"-"` // end time; 0 if the operation did not finish

@@ -24,6 +24,8 @@ type replayer struct {
 	commands     []locktable.Command // decoded entries; nil for entries without a command
 	lastReplayed uint64              // last index that was replayed successfully
 	model        *model.Model
+	pools        *poolReplayer
+	unmodeled    map[commandKey]bool   // commands that concern pools
 	firstIndex   map[commandKey]uint64 // index at which each command first appears
 	outcomes     map[commandKey][]locktable.Reply
 	sessionEnds  map[session.Ref]sessionEnd
@@ -71,6 +73,7 @@ func replay(log []Entry, t *traffic, r *report) *replayer {
 		traffic:     t,
 		log:         log,
 		firstIndex:  map[commandKey]uint64{},
+		unmodeled:   map[commandKey]bool{},
 		outcomes:    map[commandKey][]locktable.Reply{},
 		sessionEnds: map[session.Ref]sessionEnd{},
 		grants:      map[uint64]*grant{},
@@ -84,6 +87,11 @@ func replay(log []Entry, t *traffic, r *report) *replayer {
 		return nil
 	}
 	if !rp.decode() {
+		return nil
+	}
+	var err error
+	if rp.pools, err = newPoolReplayer(&log[0], rp.commands); err != nil {
+		r.add("model", fmt.Sprintf("replay entry %d: %v", log[0].Index, err))
 		return nil
 	}
 	rp.model = model.New()
@@ -152,6 +160,11 @@ func (rp *replayer) checkReadsBefore(reads []*readOp, index uint64) []*readOp {
 func (rp *replayer) applyEntry(i int) bool {
 	e := &rp.log[i]
 	cmd := rp.commands[i]
+	early, late, err := rp.pools.apply(e)
+	if err != nil {
+		rp.report.add("model", fmt.Sprintf("replay entry %d: %v", e.Index, err))
+		return false
+	}
 	if cmd == nil {
 		return true
 	}
@@ -162,7 +175,14 @@ func (rp *replayer) applyEntry(i int) bool {
 		return false
 	}
 	prevCounter := rp.model.LastToken()
+	if rp.pools.coversCommand(cmd) {
+		key, _ := logKey(cmd)
+		rp.unmodeled[key] = true
+		cmd = &locktable.Tick{Term: e.Term} // the entry still advances the cluster time
+	}
+	rp.skipGrants(early)
 	reply, effects := rp.model.Apply(e.Index, e.Term, cmd, stampOf(e.Command))
+	rp.skipGrants(late)
 	if key, ok := logKey(cmd); ok {
 		rp.outcomes[key] = append(rp.outcomes[key], reply)
 	}
@@ -182,6 +202,9 @@ func (rp *replayer) applyEntry(i int) bool {
 	}
 	for token := prevCounter + 1; token <= rp.model.LastToken(); token++ {
 		rp.grants[token] = &grant{index: e.Index, names: rp.model.HoldNames(token)}
+	}
+	for _, x := range slices.Concat(early, late) {
+		rp.grants[x.Token] = &grant{index: e.Index, names: []string{x.Name}}
 	}
 	if g := rp.grants[reply.Token]; g != nil && reply.Code == locktable.Reentered {
 		g.reentered = true
@@ -265,6 +288,7 @@ func (rp *replayer) checkResponses() {
 					req, resp)
 			case !inLog:
 				rp.report.add("lost", "request received a response but is not in the log", req, resp)
+			case rp.unmodeled[req.commandKey]:
 			case resp.index <= rp.lastReplayed && index <= rp.lastReplayed && !matchesModel(resp, replies):
 				rp.report.add("model", "response differs from the model", req, resp, fmt.Sprintf("model: %+v", replies))
 			}

@@ -66,7 +66,7 @@ func checkLinearizability(h *History, minHoldTokens map[uint64]bool, o Options, 
 			for _, key := range op.Keys {
 				byKey[key] = append(byKey[key], op)
 			}
-		case Renew, SetValue, Lost, Write:
+		case Renew, SetValue, Lost, Write, Shard:
 		}
 	}
 	for _, key := range sortedKeys(byKey) {

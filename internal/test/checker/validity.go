@@ -20,6 +20,8 @@ type holdInterval struct {
 	keys       []string
 	mode       Mode
 	limit      int
+	pool       string // empty unless the hold is a shard
+	count      int    // count of the pool
 	start, end int64
 	evidence   []*Operation
 }
@@ -27,11 +29,16 @@ type holdInterval struct {
 // checkValidity checks that the validity intervals of conflicting holds never overlap. The
 // intervals are derived both from what the client library reported and from confirmed keepalives.
 func checkValidity(h *History, t *traffic, skewed []string, r *report) {
+	checkIntervals(holdIntervals(h.Operations, sessionDeadlines(t)), skewed, r)
+}
+
+func checkIntervals(intervals []*holdInterval, skewed []string, r *report) {
 	byKey := map[string][]*holdInterval{}
-	for _, iv := range holdIntervals(h.Operations, sessionDeadlines(t)) {
-		if slices.Contains(skewed, iv.process) || iv.end <= iv.start {
-			continue
-		}
+	intervals = slices.DeleteFunc(intervals, func(iv *holdInterval) bool {
+		return slices.Contains(skewed, iv.process) || iv.end <= iv.start
+	})
+	checkShards(intervals, r)
+	for _, iv := range intervals {
 		for _, key := range iv.keys {
 			byKey[key] = append(byKey[key], iv)
 		}
@@ -106,6 +113,8 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 			end(o.Token, o.Call)
 		case HandOver:
 			end(o.Previous, o.Call)
+		case Shard:
+			byToken[o.Token] = shardInterval(o, deadlines[o.Token])
 		default:
 		}
 		if o.Outcome != OK || o.Token == 0 {

@@ -53,6 +53,7 @@ func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 	r.Previous, r.PreviousResult = m.previous(h.names)
 	r.Floor, r.Slot = m.floor(h, h.names[0]), h.slot()
 	m.emitChanged(h.names)
+	m.passSkippedTokens()
 	return r
 }
 

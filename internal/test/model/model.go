@@ -18,6 +18,9 @@ type Model struct {
 	incarnation      [16]byte
 	version          uint64 // cluster version
 	lastOldToken     uint64 // last token before cluster version 9
+	// skippedTokens lists the tokens above lastToken that SkipToken has reserved, in ascending
+	// order.
+	skippedTokens []uint64
 
 	sessions      map[session.ID]*sessionState
 	endedSessions []*sessionState // ended sessions that are not yet cleaned up
@@ -291,6 +294,20 @@ func addSaturating(t, d time.Duration) time.Duration {
 
 func without[T comparable](list []T, elem T) []T {
 	return slices.DeleteFunc(list, func(x T) bool { return x == elem })
+}
+
+// SkipToken reserves a token for a grant that the model does not see. The calls must be in token
+// order.
+func (m *Model) SkipToken(token uint64) {
+	m.skippedTokens = append(m.skippedTokens, token)
+	m.passSkippedTokens()
+}
+
+func (m *Model) passSkippedTokens() {
+	for len(m.skippedTokens) > 0 && m.skippedTokens[0] == m.lastToken+1 {
+		m.lastToken++
+		m.skippedTokens = m.skippedTokens[1:]
+	}
 }
 
 // RaiseToMinVersion mirrors [locktable.Table.RaiseToMinVersion] for a state above version 1, or
