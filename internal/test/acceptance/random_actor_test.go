@@ -112,7 +112,7 @@ func (a *actor) do(
 		}
 	}
 	isExpected := errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrAlreadyHeld) ||
-		errors.Is(err, client.ErrWrongKind) || errors.Is(err, client.ErrNotHeld)
+		errors.Is(err, client.ErrWrongKind) || errors.Is(err, client.ErrNotHeld) || isMissingPool(err, names)
 	if errors.Is(err, client.ErrInvalid) && !isExpected {
 		a.fail("unexpected error", names[0], "%s: %s %v: %v", a.host, action, names, err)
 	}
@@ -152,6 +152,8 @@ type request struct {
 	hasSchedule bool
 	// prevToken is the highest token before the request. The granted token must be higher.
 	prevToken uint64
+
+	isForAnyItem bool // The request has the AnyItem option.
 
 	inBackground bool                // The request has the BackgroundRelease option.
 	earlier      []backgroundRelease // The client's pending releases before the request.
@@ -209,6 +211,7 @@ func (a *actor) options(req request) []client.Option {
 	add(req.mode == client.ModeSlot, client.Slots(req.slotLimit))
 	add(req.slotCount > 0, client.SlotCount(req.slotCount))
 	add(req.inBackground, client.BackgroundRelease())
+	add(req.isForAnyItem, client.AnyItem())
 	add(a.session != nil, client.InSession(a.session))
 	add(a.chance("maximum wait") && !req.isTry, client.MaxWait(randomDuration(a.rand, 500*time.Millisecond)))
 	add(a.chance("timeout"), client.Timeout(time.Millisecond+randomDuration(a.rand, time.Second)))
@@ -222,7 +225,7 @@ func (a *actor) options(req request) []client.Option {
 		pause(ctx, preparation)
 	}))
 	reenterable := len(req.names) == 1 && req.mode != client.ModeSlot && !req.isLease && !req.hasSchedule
-	if reenterable && a.rand.IntN(3) > 0 {
+	if reenterable && !req.isForAnyItem && a.rand.IntN(3) > 0 {
 		options = append(options, client.Reentrant())
 		a.releases.startReentry(req, a.parent)
 	}

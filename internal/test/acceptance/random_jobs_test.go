@@ -42,6 +42,7 @@ func (w *workload) monitorJobs(node int, c *lockd.Config) {
 // same entry has ended a later one. Other holds can overlap; the reference model covers them.
 func (o *oracle) checkJobRun(g *grant, name string) {
 	hasPrefix := slices.ContainsFunc(jobPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	hasPrefix = hasPrefix && !strings.HasPrefix(name, poolName) // A request for a pool does not create a job.
 	continues := g.endReason == client.EndHandedOver && g.result.Outcome == client.OutcomeUnknown
 	j := o.job(name)
 	if !hasPrefix || j.wasForgotten || j.hasLateReport || g.mode != client.ModeExclusive || continues {

@@ -261,7 +261,9 @@ func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 	case locktable.WaitFailed:
 		o.w.countIf(e.Code == locktable.TimedOut, "wait timed out")
 		wait := waitKind{e.Name, host, wire.Code(e.Code).String(), e.Mode}
-		o.failedWaits = append(o.failedWaits, failedWait{wait, at})
+		if e.Code != locktable.Granted { // A request that gets an item leaves the queue of its pool.
+			o.failedWaits = append(o.failedWaits, failedWait{wait, at})
+		}
 	case locktable.ValueSet:
 		o.w.count("value")
 	case locktable.SlotsSet:
@@ -297,6 +299,12 @@ func (o *oracle) recordGrant(e *locktable.Event, host string, at moment) {
 		o.w.countIf(!h.IsKey && h.TTL > 0 && h.TTL < time.Second, "short lease")
 		if h.IsKey {
 			o.recordValue(g, h.Value)
+		}
+	}
+	if e.Name == poolName { // The library releases a membership.
+		g.allowed = []report{
+			{result: client.Result{Outcome: client.OutcomeSucceeded}},
+			{result: client.Result{Outcome: client.OutcomeInterrupted}},
 		}
 	}
 	g.limits[e.Name] = int(view.Limit)

@@ -218,7 +218,10 @@ func (o *oracle) recordRequest(command locktable.Command, reply locktable.Reply)
 	switch c := command.(type) {
 	case *locktable.Acquire:
 		o.recordRun(c, reply)
-		if reply.Code == locktable.Queued {
+		if reply.Code == locktable.Queued && isMemberRequest(c) {
+			// The request has no event, and its time in the queue is not a wait for the shard.
+			o.sessions[publicID(c.Session).String()].waits[c.Seq] = sessionLock{Names: c.Names, Mode: c.Mode.String()}
+		} else if reply.Code == locktable.Queued {
 			o.queuedAt[requestID{c.Session, c.Seq}] = o.latest
 		} else if reply.Code == locktable.Reentered && g != nil {
 			g.isReentered = true

@@ -159,6 +159,10 @@ func busySituations() []string {
 		"history of the latest runs",
 		"grant after a background release", "read after a background release", "close after a background release",
 		"background release of a slot", "release delayed",
+		"lock on any item", "lease on any item", "item borrowed", "pool deleted", "pool balanced",
+		"member without a pool", "member shut down", "member killed", "member paused",
+		"shard moved", "shard lost", "shard failed", "shard returned", "shard with another count", "listed shard",
+		"shard in a shared session",
 		"job metrics", "job metrics after a full restart", "job metrics after a full replacement",
 	}
 	for i := range 256 {
@@ -185,7 +189,7 @@ func slowSituations() []string {
 		"Lease write", "Lease renewal", "Lease release", "Lease 504", "Lease client closes first",
 		jsonPatch, mergePatch, applyPatch, "Redis lock kept after a failed release",
 		"slow success", "acquisition undone", "fault: restore", "fault: leader change after an idle period",
-		"timeout in the backlog",
+		"timeout in the backlog", "shard moved", "shard lost", "pool balanced",
 	}
 	for _, f := range stalls {
 		situations = append(situations, "fault: "+f.name)

@@ -77,6 +77,7 @@ func (w *workload) runSlow(t *testing.T) {
 		for _, a := range actors {
 			workers.Go(func() { a.work(ctx, end, time.Second, slowOperations()) })
 		}
+		finishPool := w.startPool(ctx, &workers, round, end)
 		if restores {
 			w.backUpAndRestore(ctx, t, r)
 		}
@@ -91,6 +92,7 @@ func (w *workload) runSlow(t *testing.T) {
 		workers.Wait()
 		w.background.Wait()
 		w.blockedNode.Store(nil)
+		finishPool()
 		w.eventually(ctx, "leftover", w.oracle.describeLeftover)
 	}
 }

@@ -176,9 +176,11 @@ func (w *workload) runBusy(t *testing.T) {
 	// These operations take long, so in the mix above they would make all others rare.
 	libraryUser := oneOf(w.seed.newRand("library user"), w.newActors()...).fork()
 	workers.Go(func() { libraryUser.work(ctx, end, time.Second, libraryOperations()) })
+	finishPool := w.startPool(ctx, &workers, 0, end)
 	restoreNode := w.injectFaults(ctx, end)
 	workers.Wait()
 	w.background.Wait()
+	finishPool()
 
 	// Keep one node unavailable until no more entries are written. If a watch on that node fails to
 	// catch up, a later entry could wake the watch and hide the bug.
