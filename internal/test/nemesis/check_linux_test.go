@@ -31,6 +31,7 @@ func minOperationsByKind() map[checker.Kind]int64 {
 		checker.SetValue: 20,
 		checker.Query:    50,
 		checker.Write:    minWrites,
+		checker.Shard:    minShardRuns,
 	}
 }
 

@@ -19,6 +19,13 @@
 // A seed reproduces the plan but not the exact run, because the timing of processes and packets
 // varies.
 //
+// # Shards
+//
+// Each worker also runs members of one pool (shards.go), which leave, join, fail and change the
+// count. The checker verifies that the functions of a shard never overlap while their holds are
+// valid. After the last fault, the workers must report that every shard runs, and that the members'
+// numbers of shards differ by at most one. TestNemesisShards is a short scenario for planted bugs.
+//
 // # Partitions
 //
 // TestHostPartition isolates a minority of the nodes in five different ways, with no other faults.

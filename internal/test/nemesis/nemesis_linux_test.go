@@ -111,7 +111,7 @@ func runScenario(t *testing.T, p plan, total *totals) {
 	if err := os.WriteFile(filepath.Join(dir, "plan"), []byte(p.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	tb = newTestbed(t, dir, p.seed, true, nil)
+	tb = newTestbed(t, dir, p.seed, true, addMembers)
 	tb.logEvent("begin")
 	run := tb.runPlan(p)
 	recoveryErr := tb.checkRecovery()

@@ -42,6 +42,12 @@ func (tb *testbed) checkRecovery() error {
 		return err
 	}
 	tb.logEvent("converged")
+	if tb.workers[0].config.Members > 0 {
+		if err := tb.waitBalanced(); err != nil {
+			return err
+		}
+		tb.logEvent("pool balanced")
+	}
 	if err := tb.finishWorkers(); err != nil {
 		return err
 	}
@@ -117,7 +123,7 @@ func (tb *testbed) finishWorkers() error {
 	return errors.Join(errs...)
 }
 
-// waitDrained waits until the cluster has no locks, waiters or sessions.
+// waitDrained deletes the pool, and waits until the cluster has no locks, waiters or sessions.
 func (tb *testbed) waitDrained() error {
 	c, err := client.New(client.Config{Endpoints: tb.cluster.Endpoints(), Dial: tb.lab.Dial(controlHost)})
 	if err != nil {
@@ -126,6 +132,9 @@ func (tb *testbed) waitDrained() error {
 	ctx, cancel := context.WithTimeout(tb.t.Context(), 2*drainTimeout)
 	defer cancel()
 	defer func() { _ = c.Close(ctx) }()
+	if err := deletePool(ctx, c); err != nil {
+		return err
+	}
 	var remaining []string
 	err = tb.waitFor("all locks and sessions are gone", drainTimeout, func() bool {
 		remaining = nil

@@ -34,6 +34,7 @@ type workerConfig struct {
 	Endpoints []string // client addresses of the nodes
 	Register  string   // address of the register server
 	Clients   int
+	Members   int // members of the pool, each with a client of its own
 	Group     int // workers in the same group use the same lock names
 	Seed      uint64
 	Start     int64         // start of the scenario, from checker.Now
@@ -53,6 +54,8 @@ type worker struct {
 	config   workerConfig
 	recorder *checker.Recorder
 	draining atomic.Bool
+	isCalm   atomic.Bool // see calmCommand
+	shards   shardTracker
 
 	// clockMu is locked for writing while the clocks change, and for reading while a validity
 	// deadline is recorded.
@@ -60,9 +63,9 @@ type worker struct {
 	holds   sync.Map // set of the current *hold values
 }
 
-// runWorker runs the clients until it reads a line from in. It prints "ready" at the start and
-// "done" after a clean finish. The process exits when in is closed, so that workers do not outlive
-// a crashed test.
+// runWorker runs the clients until it reads a line other than calmCommand from in. It prints
+// "ready" at the start and "done" after a clean finish. The process exits when in is closed, so
+// that workers do not outlive a crashed test.
 func runWorker(ctx context.Context, text string, in io.Reader, out io.Writer) error {
 	var config workerConfig
 	if err := json.Unmarshal([]byte(text), &config); err != nil {
@@ -73,29 +76,30 @@ func runWorker(ctx context.Context, text string, in io.Reader, out io.Writer) er
 		return err
 	}
 	w := &worker{config: config, recorder: checker.NewRecorder(file, config.Name)}
+	w.shards.members = map[runningShard]int{}
 	go w.serveClock()
 	if _, err := fmt.Fprintln(out, "ready"); err != nil {
 		return err
 	}
 	go w.watchStdin(in)
-	if err := errors.Join(w.run(ctx), w.recorder.Err(), file.Close()); err != nil {
+	if err := errors.Join(w.run(ctx, out), w.recorder.Err(), file.Close()); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintln(out, "done")
 	return err
 }
 
-// watchStdin makes the clients finish their work when it reads a line, and exits the process at
-// EOF.
+// watchStdin follows the commands of the test, and exits the process at EOF.
 func (w *worker) watchStdin(in io.Reader) {
 	lines := bufio.NewScanner(in)
 	for lines.Scan() {
-		w.draining.Store(true)
+		w.isCalm.Store(true)
+		w.draining.Store(lines.Text() != calmCommand)
 	}
 	os.Exit(1) //nolint:forbidigo // the test process has exited
 }
 
-func (w *worker) run(ctx context.Context) error {
+func (w *worker) run(ctx context.Context, out io.Writer) error {
 	errs := make([]error, w.config.Clients)
 	var wg sync.WaitGroup
 	for i := range errs {
@@ -105,15 +109,31 @@ func (w *worker) run(ctx context.Context) error {
 			}
 		})
 	}
+	err := w.runMembers(ctx, out)
 	wg.Wait()
-	return errors.Join(errs...)
+	return errors.Join(err, errors.Join(errs...))
 }
 
 // runClient runs jobs until the test asks the worker to finish. It then acquires one more lock and
 // closes its session.
-func (w *worker) runClient(ctx context.Context, i int) (err error) {
+func (w *worker) runClient(ctx context.Context, i int) error {
+	return w.withClient(ctx, fmt.Sprint(i), func(c *client.Client) error {
+		a := &actor{
+			worker: w, client: c, register: registerClient{address: w.config.Register},
+			rng: rand.New(rand.NewPCG(w.config.Seed, uint64(i))),
+		}
+		defer a.register.close()
+		for ctx.Err() == nil && !w.draining.Load() {
+			a.step(ctx)
+		}
+		return a.acquireFinalLock(ctx)
+	})
+}
+
+// withClient calls f with a new client whose traffic is recorded, and then closes that client.
+func (w *worker) withClient(ctx context.Context, name string, f func(*client.Client) error) (err error) {
 	c, err := client.New(client.Config{
-		Endpoints: w.config.Endpoints, TTL: w.config.TTL, Identity: fmt.Sprintf("%s/%d", w.config.Name, i),
+		Endpoints: w.config.Endpoints, TTL: w.config.TTL, Identity: w.config.Name + "/" + name,
 		Dial: w.recorder.Dial(func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}),
@@ -128,15 +148,7 @@ func (w *worker) runClient(ctx context.Context, i int) (err error) {
 			err = errors.Join(err, fmt.Errorf("close: %w", closeErr))
 		}
 	}()
-	a := &actor{
-		worker: w, client: c, register: registerClient{address: w.config.Register},
-		rng: rand.New(rand.NewPCG(w.config.Seed, uint64(i))),
-	}
-	defer a.register.close()
-	for ctx.Err() == nil && !w.draining.Load() {
-		a.step(ctx)
-	}
-	return a.acquireFinalLock(ctx)
+	return f(c)
 }
 
 // serveClock lets the test skew this process's clocks. Before a monotonic jump it records every

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -34,6 +35,8 @@ type workerProcess struct {
 	exited   chan struct{}
 	lastLine string // last line of output; set before exited is closed
 	exitErr  error  // result of Wait; set before exited is closed
+
+	shards atomic.Pointer[shardReport] // latest report, or nil
 }
 
 func (tb *testbed) startWorker(host int, config workerConfig) *workerProcess {
@@ -84,6 +87,10 @@ func (w *workerProcess) watch(cmd *exec.Cmd, out io.Reader, exited chan struct{}
 	lastLine := ""
 	for lines.Scan() {
 		lastLine = lines.Text()
+		var report shardReport
+		if text, ok := strings.CutPrefix(lastLine, shardsPrefix); ok && json.Unmarshal([]byte(text), &report) == nil {
+			w.shards.Store(&report)
+		}
 	}
 	w.lastLine, w.exitErr = lastLine, cmd.Wait()
 	close(exited)
