@@ -3,6 +3,9 @@ package checker
 import (
 	"slices"
 	"testing"
+
+	"github.com/lockd/lockd/internal/locktable"
+	"github.com/lockd/lockd/internal/test/model"
 )
 
 func TestShardChecks(t *testing.T) {
@@ -31,5 +34,17 @@ func TestShardChecks(t *testing.T) {
 		if got := sortedKeys(r.countByCheck); !slices.Equal(got, test.want) {
 			t.Errorf("%s: the checks %q failed, want %q: %v", name, got, test.want, r.Err())
 		}
+	}
+}
+
+// A restart delay can end in the entry that raises the token counter, so the pool's grant gets the
+// first token after the jump.
+func TestModelSkipsTokenAfterRaise(t *testing.T) {
+	m := model.New()
+	m.RaiseToMinVersion()
+	m.SkipToken(101)
+	m.Apply(1, 1, &locktable.RaiseTokens{Seed: 100}, 0)
+	if got := m.LastToken(); got != 101 {
+		t.Errorf("the last token is %d, want 101", got)
 	}
 }

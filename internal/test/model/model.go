@@ -194,6 +194,7 @@ func (m *Model) Apply(
 	m.clock = max(m.clock, stamp)
 	if c, ok := cmd.(*locktable.RaiseTokens); ok && m.canRaise(c) && m.acceptsOptions(c) {
 		m.lastToken = max(m.lastToken, c.Seed)
+		m.passSkippedTokens()
 	}
 	m.fireDue()
 	reply := locktable.Reply{Code: locktable.Invalid}
