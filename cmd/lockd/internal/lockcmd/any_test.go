@@ -43,7 +43,7 @@ func TestAnyWaitsForFreeItem(t *testing.T) {
 	}
 }
 
-func TestItemVariablesDescribeInnermostLock(t *testing.T) {
+func TestItemVariablesDescribeInnermostItem(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
@@ -54,7 +54,7 @@ func TestItemVariablesDescribeInnermostLock(t *testing.T) {
 		"$0" lock --any listed -c "$1"; "$0" lock plain -c "$1"`,
 		os.Args[0], `echo $LOCKD_LOCK ${LOCKD_ITEM-unset} ${LOCKD_POOL_COUNT-unset}`).Start()
 	expectExit(t, p, 0, "")
-	if got, want := p.OutBuf.String(), "counted/0 0 1\nlisted/x x unset\nplain unset unset\n"; got != want {
+	if got, want := p.OutBuf.String(), "counted/0 0 1\nlisted/x x unset\nplain 0 1\n"; got != want {
 		t.Errorf("got output %q, want %q", got, want)
 	}
 }

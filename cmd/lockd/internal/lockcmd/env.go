@@ -44,8 +44,8 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 	if parent := traceParent(ctx); parent != "" {
 		vars = append(vars, supervise.TraceParentVariable+"="+parent)
 	}
-	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { // these describe an enclosing lock
-		return strings.HasPrefix(v, "LOCKD_ITEM=") || strings.HasPrefix(v, "LOCKD_POOL_COUNT=")
+	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { // the count of an enclosing item
+		return l.Item() != "" && strings.HasPrefix(v, "LOCKD_POOL_COUNT=")
 	})
 	env := supervise.MergeEnv(inherited, vars)
 	if req.isService { // systemd accepts notifications only from lockd
