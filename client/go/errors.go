@@ -61,7 +61,7 @@ var (
 
 	// ErrWrongKind is returned when a name that is in use as a plain lock, a semaphore or a pool is
 	// requested as another of these kinds.
-	ErrWrongKind = newSubError(ErrInvalid, "lock is in use with a different kind or number of slots")
+	ErrWrongKind = newSubError(ErrInvalid, "lock is in use with a different kind or number of slots, or as a pool")
 
 	// ErrVersion is returned when the client and the node are incompatible.
 	ErrVersion = newSubError(ErrInvalid, "no common protocol version")

@@ -142,7 +142,7 @@ func (c *Client) SetPool(ctx context.Context, name string, config PoolConfig) er
 	}
 	err = c.sendPool(ctx, opSetPool, m)
 	if errors.Is(err, ErrWrongKind) {
-		asError(err).Err = newSubError(ErrWrongKind, "the name is in use as a lock, or an item belongs to another pool")
+		asError(err).Err = newSubError(ErrWrongKind, "the name is in use as a lock, or overlaps with another pool")
 	}
 	return err
 }

@@ -72,6 +72,7 @@ func TestInvalidPools(t *testing.T) {
 			"control character":     set("p", client.PoolConfig{Items: []string{"x\r"}}),
 			"in use as a lock":      set("busy", client.PoolConfig{Count: 1}),
 			"another pool":          set("a/b", client.PoolConfig{Items: []string{"c"}}),
+			"overlaps":              set("a/b/c", client.PoolConfig{Count: 1}),
 			`delete pool "p": no`:   c.DeletePool(ctx, "p"),
 			`shards of "p": no`:     c.RunShards(ctx, "p", nil),
 			`get pool "p": no`:      errOf(c.Pool(ctx, "p")),

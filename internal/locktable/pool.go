@@ -26,8 +26,8 @@ type PoolConfig = locktypes.PoolConfig
 // session and is safe to retry. Its work is proportional to the size of the pool, and is not counted
 // in [Cost].
 //
-// The reply is WrongKind if the name is in use as another kind of lock, or if an item belongs to
-// another pool. The deletion of an unknown pool has the reply NoPool.
+// The reply is WrongKind if the name is in use as another kind of lock, or if the pool overlaps
+// with another. The deletion of an unknown pool has the reply NoPool.
 type SetPool struct {
 	Header
 	Name   string
@@ -167,7 +167,7 @@ func (t *Table) setPool(cmd *SetPool) Reply {
 	switch {
 	case cmd.Delete && (p == nil || p.isDeleted()):
 		return Reply{Code: NoPool}
-	case l != nil && p == nil:
+	case (l != nil && p == nil) || t.pools.items[cmd.Name].pool != nil:
 		return Reply{Code: WrongKind}
 	case p != nil && p.def.Count == config.Count && p.def.Settle == config.Settle &&
 		slices.Equal(p.def.Items, config.Items):
@@ -175,7 +175,7 @@ func (t *Table) setPool(cmd *SetPool) Reply {
 	}
 	items := itemLocks(cmd.Name, &config)
 	for _, name := range items {
-		if other := t.pools.items[name].pool; other != nil && other != p {
+		if other := t.pools.items[name].pool; (other != nil && other != p) || t.locks.byName[name].asPool() != nil {
 			return Reply{Code: WrongKind}
 		}
 	}

@@ -3,8 +3,8 @@ package wire
 import "github.com/lockd/lockd/internal/protocol/locktypes"
 
 // SetPool creates, replaces or deletes a pool. It requires no session and is safe to retry. The
-// outcome is WrongKind if the name is in use as another kind of lock, or if an item belongs to
-// another pool. The deletion of an unknown pool has the outcome NoPool.
+// outcome is WrongKind if the name is in use as another kind of lock, or if the pool overlaps
+// with another. The deletion of an unknown pool has the outcome NoPool.
 type SetPool struct {
 	ID     uint64               // request ID
 	Trace  TraceContext         // trace context of the caller

@@ -61,7 +61,11 @@ func runCheckToken(ctx context.Context, c *cmdContext) error {
 			_, err = fmt.Fprintln(c.Stdout, check.Validity)
 		}
 		if err == nil && check.Validity != client.TokenValid {
-			for _, h := range lookUpLock(ctx, cl, args[0], client.Limit(lockview.MaxListed)).Holders {
+			info := lookUpLock(ctx, cl, args[0], client.Limit(lockview.MaxListed))
+			if info.Pool != nil {
+				c.Infof("%s", lockview.ItemHint(args[0]))
+			}
+			for _, h := range info.Holders {
 				if h.Token == token && h.Retained != client.EndUnknown {
 					c.Infof("%s; a token is not valid during the rest of the minimum hold", describeFinished(h))
 				}

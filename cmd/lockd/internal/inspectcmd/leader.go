@@ -12,6 +12,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockview"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/platform/sleep"
@@ -69,7 +70,7 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 			err = fmt.Errorf("election %q has no leader", args[0])
 			switch info := lookUpLock(ctx, cl, args[0], c.readOptions()...); {
 			case info.Pool != nil:
-				err = fmt.Errorf("%q is a pool; name one of its shards as POOL/ITEM", args[0])
+				err = errors.New(lockview.ItemHint(args[0]))
 			case apitypes.IsOnlyRetained(info):
 				err = fmt.Errorf("%w: %s", err, describeFinished(info.Holders[0]))
 			}

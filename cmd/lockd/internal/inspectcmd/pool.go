@@ -2,7 +2,9 @@ package inspectcmd
 
 import (
 	"context"
+	"errors"
 	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -112,15 +114,47 @@ func runPoolSet(ctx context.Context, c *cmdContext) error {
 	case len(config.Items) == 1:
 		if n, _ := strconv.Atoi(config.Items[0]); n > 1 {
 			c.Warnf("%q is the name of one item; for %d items, use --count %[2]d", config.Items[0], n)
+		} else if strings.ContainsAny(config.Items[0], ", ") {
+			c.Warnf("%q is the name of one item; for several items, pass each as an argument", config.Items[0])
 		}
+	}
+	for i, item := range config.Items { // as from $(cat FILE), if the file was saved on Windows
+		config.Items[i] = strings.TrimSuffix(strings.TrimPrefix(item, "\ufeff"), "\r")
 	}
 	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		if err := cl.SetPool(ctx, name, config); err != nil {
 			return err
 		}
 		c.Infof("pool %q has %s", name, output.Plural(config.Count+len(config.Items), "item", "items"))
+		c.warnOfFormerItems(ctx, cl, name)
 		return nil
 	})
+}
+
+// warnOfFormerItems reports the held locks that are named like items of a pool, but are not in it.
+// An operator could otherwise retire a removed item that is still in use.
+func (c *cmdContext) warnOfFormerItems(ctx context.Context, cl *client.Client, pool string) {
+	const maxListed = 5
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	info, err := cl.Pool(ctx, pool)
+	if err != nil && !errors.Is(err, client.ErrNoPool) {
+		return // the warning is advisory
+	}
+	isItem := make(map[string]bool, len(info.Items))
+	for _, item := range info.Items {
+		isItem[locktypes.ItemLock(pool, item.Name)] = true
+	}
+	var held []string
+	for l, err := range cl.List(ctx, locktypes.ItemLock(pool, "")) {
+		if err == nil && l.Held > 0 && !l.IsPool && !isItem[l.Name] {
+			held = append(held, l.Name)
+		}
+	}
+	if len(held) > 0 {
+		c.Warnf("%s still held, but not in the pool, such as %q",
+			output.Plural(len(held), "lock is", "locks are"), held[:min(len(held), maxListed)])
+	}
 }
 
 func runPoolList(ctx context.Context, c *cmdContext) error {
@@ -164,6 +198,7 @@ func runPoolShow(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
+		defer c.warnOfFormerItems(ctx, cl, name)
 		return lockview.PrintPool(&c.Printer, info, members)
 	})
 }
@@ -178,6 +213,7 @@ func runPoolDelete(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		c.Infof("deleted pool %q", name)
+		c.warnOfFormerItems(ctx, cl, name)
 		return nil
 	})
 }

@@ -24,6 +24,7 @@ func TestPoolCommands(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startCurrentServer(t)
 	clitest.MustLock(t, c, "lock")
+	clitest.MustLock(t, c, "r/old")
 	for _, step := range []struct {
 		line string
 		code int
@@ -50,7 +51,12 @@ func TestPoolCommands(t *testing.T) {
 		{"ls p", 0, `\np +pool +0 .*\(pool, 0 members\)\n`},
 		{"why p -o json", 0, `"obstacle": "none"`},
 		{"why p --shared -o json", 0, `"obstacle": "other kind"`},
-		{"leader p", exit.Failure, `"p" is a pool; name one of its shards`},
+		{"leader p", exit.Failure, `"p" is a pool; .* p/ITEM`},
+		{"check-token p 1", exit.Failure, `"p" is a pool; .* p/ITEM`},
+		{"pool set r a,b", 0, `"a,b" is the name of one item`},
+		{"pool set r \ufeffa\r b", 0, `has 2 items\n.*1 lock is still held, but not in the pool, such as \["r/old"\]`},
+		{"pool show r", 0, `\na +free(?s:.*)r/old`},
+		{"pool delete r", 0, `r/old`},
 		{"pool delete p", 0, `deleted pool "p"`},
 		{"pool ls p", 0, `^$`},
 	} {

@@ -2,8 +2,10 @@ package kuberecord
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -17,6 +19,9 @@ const sliceSuffix = "-lockd"
 // tokenAnnotation has the leader's fencing token, or 0. It makes every new leadership change the
 // resource version, even if the address stays the same.
 const tokenAnnotation = "lockd/token"
+
+// serviceLabel has the name of the Service to which an EndpointSlice belongs.
+const serviceLabel = "kubernetes.io/service-name"
 
 // maxRouteAttempts limits the rounds of one Sync. A round repeats after a concurrent write.
 const maxRouteAttempts = 5
@@ -68,8 +73,36 @@ func (r *Route) Sync(ctx context.Context, readLeader func(context.Context) (Lead
 				break
 			}
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return r.checkOtherSlices(ctx, c)
 	})
+}
+
+// recreateAdvice is the remedy for a Service that has or had a selector. Kubernetes keeps the
+// endpoints of a removed selector, and never updates them.
+const recreateAdvice = "delete the Service, and create it again without spec.selector"
+
+// checkOtherSlices returns an error if another EndpointSlice adds endpoints to the Service.
+func (r *Route) checkOtherSlices(ctx context.Context, c *client) error {
+	var list struct {
+		Items []endpointSlice `json:"items"`
+	}
+	text, err := c.send(ctx, http.MethodGet, endpointSlices, "?labelSelector="+serviceLabel+"%3D"+r.service, nil)
+	if err == nil {
+		err = json.Unmarshal(text, &list)
+	}
+	if err != nil {
+		return fmt.Errorf("endpointslices cannot be listed from the Kubernetes API: %w", err)
+	}
+	for _, other := range list.Items {
+		if other.Metadata.Name != r.service+sliceSuffix && len(other.Endpoints) > 0 {
+			return fmt.Errorf("the Service %s %w, because the EndpointSlice %s has other endpoints: %s",
+				r.service, errUnsuitable, other.Metadata.Name, recreateAdvice)
+		}
+	}
+	return nil
 }
 
 func (r *Route) sync(ctx context.Context, c *client, readLeader func(context.Context) (Leader, error)) error {
@@ -162,8 +195,8 @@ func (s *service) newSlice() (endpointSlice, error) {
 	name := s.Metadata.Name
 	switch {
 	case len(s.Spec.Selector) > 0:
-		return endpointSlice{}, fmt.Errorf("the Service %s %w: remove spec.selector, which matches standbys",
-			name, errUnsuitable)
+		return endpointSlice{}, fmt.Errorf("the Service %s %w, because its selector matches standbys: %s",
+			name, errUnsuitable, recreateAdvice)
 	case len(s.Spec.IPFamilies) == 0:
 		return endpointSlice{}, fmt.Errorf("the Service %s %w: the type ExternalName has no endpoints",
 			name, errUnsuitable)
@@ -173,7 +206,7 @@ func (s *service) newSlice() (endpointSlice, error) {
 		Metadata: metadata{
 			Name: name + sliceSuffix,
 			Labels: map[string]string{
-				"kubernetes.io/service-name": name, "endpointslice.kubernetes.io/managed-by": "lockd",
+				serviceLabel: name, "endpointslice.kubernetes.io/managed-by": "lockd",
 			},
 			Owners: []owner{{APIVersion: "v1", Kind: "Service", Name: name, UID: s.Metadata.UID}},
 		},

@@ -21,6 +21,7 @@ const onePort = `"ipFamilies": ["IPv4"], "ports": [{"name": "web", "port": 80, "
 // integrations/kubernetes checks that a real API server enforces the same precondition.
 type fakeSliceAPI struct {
 	serviceSpec string
+	otherSlice  string // listed in addition to that of lockd, unless it is empty
 
 	mu      sync.Mutex // guards the fields below
 	version int
@@ -52,7 +53,7 @@ func (f *fakeSliceAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Unlock()
 	w.WriteHeader(status)
 	fmt.Fprintf(w, `{"metadata": {"name": "web", "creationTimestamp": "2027-01-01T00:00:00Z", "resourceVersion": "%d"},
-		"spec": {%s}}`, version, f.serviceSpec)
+		"spec": {%s}, "items": [%s]}`, version, f.serviceSpec, f.otherSlice)
 }
 
 func (f *fakeSliceAPI) wantRoute(t *testing.T, want string) {
@@ -130,7 +131,7 @@ func TestValuesAndServicesOfRoute(t *testing.T) {
 		{namedPort, "10.0.0.1:81", "", "primary IP family is IPv6"},
 		{onePort, "", "", "not IP or IP:port"},
 		{onePort, "10.0.0.1:0", "", "not IP or IP:port"},
-		{onePort + `, "selector": {"app": "web"}`, "10.0.0.1", "initial", "remove spec.selector"},
+		{onePort + `, "selector": {"app": "web"}`, "10.0.0.1", "initial", "create it again without spec.selector"},
 		{`"type": "ExternalName"`, "10.0.0.1", "initial", "ExternalName"},
 	} {
 		f, route := startRoute(t, test.spec)
@@ -144,5 +145,21 @@ func TestValuesAndServicesOfRoute(t *testing.T) {
 			t.Errorf("IsMisconfigured(%v) = %t, want %t", err, got, want)
 		}
 		f.wantRoute(t, test.route)
+	}
+}
+
+func TestRouteRejectsEndpointsOfFormerSelector(t *testing.T) {
+	tier.System(t)
+	f := &fakeSliceAPI{
+		serviceSpec: onePort,
+		otherSlice:  `{"metadata": {"name": "web-x7k2p"}, "endpoints": [{"addresses": ["10.0.0.9"]}]}`,
+	}
+	route, err := kuberecord.NewRoute(serveAPI(t, f), "web")
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = route.Sync(t.Context(), func(context.Context) (kuberecord.Leader, error) { return kuberecord.Leader{}, nil })
+	if !kuberecord.IsMisconfigured(err) || !strings.Contains(err.Error(), "web-x7k2p") {
+		t.Errorf("got %v, want an error that names the other slice", err)
 	}
 }

@@ -199,6 +199,8 @@ func holderToBreak(ctx context.Context, c *command.Context, cl *client.Client, n
 			Code: exit.Failure,
 			Err:  fmt.Errorf("%q has no active hold with token %d", name, c.Flags.Uint64("token")),
 		}
+	case len(holders) == 0 && info.Pool != nil:
+		return client.Holder{}, &exit.Error{Code: exit.Failure, Err: errors.New(lockview.ItemHint(name))}
 	case len(holders) == 0:
 		return client.Holder{}, &exit.Error{
 			Code: exit.Failure, Err: fmt.Errorf("%q is not held", name),

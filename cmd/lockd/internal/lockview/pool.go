@@ -98,3 +98,8 @@ func printTable(p *output.Printer, header []string, rows [][]string) error {
 	table := output.Table{Header: header, Rows: rows}
 	return table.Write(p.Stdout, output.Width(p.Stdout))
 }
+
+// ItemHint returns the advice for a command that needs an item, but was given the name of its pool.
+func ItemHint(pool string) string {
+	return fmt.Sprintf("%q is a pool; name one of its items as %s", pool, textvalue.ShellQuote(pool+"/ITEM"))
+}
