@@ -27,8 +27,8 @@ type PoolConfig struct {
 	Count int
 	// Items lists distinct item names, of at most 120 KiB in total.
 	Items []string
-	// Settle is the time for which a new member gets only free items, before shards move to it. The
-	// default is 10 seconds.
+	// Settle is the time for which a new member waits before running shards move to it. The default
+	// is 10 seconds.
 	Settle time.Duration
 }
 

@@ -135,7 +135,7 @@ func (m *member) request(ctx context.Context) {
 	}
 }
 
-// move stops the shard with the given token.
+// move stops the shard with the given token. No shard has the token 0.
 func (m *member) move(token uint64) {
 	m.mu.Lock()
 	stop := m.moves[token]

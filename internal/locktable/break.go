@@ -216,6 +216,9 @@ func (t *Table) breakHold(cmd *Break) Reply {
 		t.out.addEffect(Effect{Kind: Breaking, Session: h.sessionRef(), Name: l.name, Token: h.token})
 	}
 	t.out.emitHoldEvent(BreakStarted, h, NotEnded, t.now, nil)
+	if h.isShard() {
+		t.stopBrokenShard(h)
+	}
 	return Reply{Code: OK, Token: cmd.Token}
 }
 

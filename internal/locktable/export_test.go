@@ -35,3 +35,6 @@ func (t *Table) IsInRetryDelay(name string) bool {
 	w := t.locks.byName[name].expanded.queue.first()
 	return t.retryTime(name, w.extras().claim) != 0 && w.extras().recheckAt != 0
 }
+
+// PoolTimers returns the number of pools that need a tick now or later.
+func (t *Table) PoolTimers() int { return len(t.pools.timers) }

@@ -224,7 +224,7 @@ func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workE
 	reason = h.finalReason(reason)
 	isShard := h.isShard()
 	if isShard && !inLockDelay {
-		if restartAt := t.endShard(h, end.How == Released, workEnd); restartAt != 0 {
+		if restartAt := t.endShard(h, end.How, workEnd); restartAt != 0 {
 			delayEnd, needsDelay = restartAt, true
 		}
 	}

@@ -358,7 +358,7 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 	}
 	var x waiterExtra
 	if rest := c; rest.Byte() == waiterWithMember {
-		x.member = rest.Uint64()
+		x.member, x.movesOnly = rest.Uint64(), rest.Bool()
 		c = rest
 	}
 	x.claim = readClaim(&c, waiterWithClaim)

@@ -177,7 +177,8 @@ type waiterExtra struct {
 	limit   uint32        // own limit; 0 if the waiter has the limit of its locks
 	// member is Options.Member. The request of a member is not in the queue of its pool, and has no
 	// events or timings, because it waits by design.
-	member uint64
+	member    uint64
+	movesOnly bool // the request of a member exceeds a quota, so it cannot get a shard
 
 	retryFailed bool // see standby.go
 

@@ -1,6 +1,9 @@
 package locktable
 
-import "iter"
+import (
+	"iter"
+	"slices"
+)
 
 // orderedList is a list sorted by key. Values are appended in increasing key order and can be
 // removed from anywhere. It stores waiters by queue position and holders by token, among other
@@ -30,6 +33,11 @@ func (l *orderedList[T]) len() int { return len(l.items) - l.start - l.gaps }
 // push appends a value. The key must be greater than all previous keys.
 func (l *orderedList[T]) push(key uint64, value *T) {
 	l.items = append(l.items, listItem[T]{key, value})
+}
+
+// insert adds a value whose key has never been in the list. It takes linear time.
+func (l *orderedList[T]) insert(key uint64, value *T) {
+	l.items = slices.Insert(l.items, l.search(key), listItem[T]{key, value})
 }
 
 // search returns the index of the first item whose key is at least key.

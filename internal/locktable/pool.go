@@ -97,6 +97,8 @@ type pool struct {
 	cursor uint32
 	// opensAt is the cluster time before which members get no items; see addMember.
 	opensAt time.Duration
+	// vacated is the number of free items that members have released after they left.
+	vacated uint32
 	// timer is the time at which servePools examines the pool. Its index is that of the entry that
 	// created the pool.
 	timer   deadline

@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -62,33 +63,54 @@ func (t *Table) acquireFromPool(c *clientSession, a *Acquire) Reply {
 	if p == nil || p.isDeleted() {
 		return Reply{Code: NoPool}
 	}
-	if code := c.Held.checkHoldLimits(a.For); code != 0 {
-		return Reply{Code: code}
+	if a.Options.Member != 0 {
+		return t.requestInstruction(c, a, p)
 	}
-	o := a.Options
-	switch m := p.member(o.Member); {
-	case o.Join:
+	switch code := c.Held.checkHoldLimits(a.For); {
+	case code != 0:
+		return Reply{Code: code}
+	case a.Options.Join:
 		return t.join(c, a, p)
-	case o.Any && t.poolLease(p.lock.name, a.LeaseID) != nil:
+	case t.poolLease(p.lock.name, a.LeaseID) != nil:
 		return Reply{Code: AlreadyHeld}
-	case o.Any && p.free.len > 0 && p.lock.expanded.queue.len() == 0 && !t.inEmbargo():
+	case p.free.len > 0 && p.lock.expanded.queue.len() == 0 && !t.inEmbargo():
 		t.out.recordWaitTime(p.lock.name, 0, Granted)
 		x := &holdExtra{
 			delay: a.Delay, leaseID: a.LeaseID, ttl: paddedTTL(a.LeaseTTL),
 			value: slices.Clone(a.Value), metadata: slices.Clone(a.Metadata),
 		}
 		return t.grantItem(p, t.nextFreeItem(p), c, a.Owner, x, itemGrant{})
-	case o.Any:
-	case m == nil || m.hold.session != c:
-		return Reply{Code: NotHeld}
-	case len(m.requests) >= MaxMemberRequests:
-		return Reply{Code: TooManyWaits}
 	}
 	if reply, done := t.checkCanQueue(c, a, nil); done {
 		return reply
 	}
 	t.wakePool(p)
 	return t.enqueue(c, a, nil, t.requestedLocks)
+}
+
+// requestInstruction queues the request of a member. No quota rejects its only request, because the
+// member could then not be asked to release a shard.
+func (t *Table) requestInstruction(c *clientSession, a *Acquire, p *pool) Reply {
+	m := p.member(a.Options.Member)
+	if m == nil || m.hold.session != c {
+		return Reply{Code: NotHeld}
+	}
+	rejection, _ := t.checkCanQueue(c, a, nil)
+	code := cmp.Or(c.Held.checkHoldLimits(a.For), rejection.Code)
+	exceedsQuota := code == HoldQuota || code == WaitQuota
+	switch {
+	case len(m.requests) >= MaxMemberRequests:
+		return Reply{Code: TooManyWaits}
+	case code != 0 && (!exceedsQuota || len(m.requests) > 0):
+		return Reply{Code: code}
+	case m.phase != confirmed && t.clock >= m.readyAt:
+		m.phase = confirmed
+		t.touch(m.hold)
+	}
+	t.wakePool(p)
+	r := t.enqueue(c, a, nil, t.requestedLocks)
+	c.Held.lastWaiter.extra.movesOnly = exceedsQuota
+	return r
 }
 
 func (t *Table) join(c *clientSession, a *Acquire, p *pool) Reply {

@@ -8,14 +8,18 @@ import (
 
 // This file assigns the items of a pool to its members. These are all the rules:
 //
-//  1. With N items and M members, a member's share is N/M, rounded down. N mod M members may have
-//     one more.
-//  2. A free item goes to the member with the fewest shards that is below its share.
-//  3. While a member that has been present for the settle time is below its share, the members
-//     above their shares are asked to release their newest shards. Each move needs a queued request
-//     of such a member, so the release and the next grant are in the same entry.
-//  4. A shard whose item was removed must be released. After a change of the count, all shards must
-//     be released before any is granted, because applications map keys to shards by the count.
+//  1. A member is ready once it has sent a request after its settle time. A member that has died
+//     since it joined therefore never becomes ready.
+//  2. With N items and M ready members, a member's share is N/M, rounded down. N mod M members may
+//     have one more. N excludes the shards of the other members.
+//  3. A free item goes to the member with the fewest shards that is below its share. New members
+//     also have shares if the item is from a member that has left, or if no member is ready.
+//  4. While a ready member is below its share, the members above their shares are asked to release
+//     their newest shards. Each move needs a queued request of such a member, so the release and the
+//     next grant are in the same entry.
+//  5. A shard that is being broken, or whose item was removed, must be released. After a change of
+//     the count, all shards must be released before any is granted, because applications map keys to
+//     shards by the count.
 //
 // A moving shard stays valid until its owner releases it. See retryElsewhere for failed shards.
 
@@ -48,6 +52,7 @@ func (t *Table) servePools() {
 		p := t.pools.byID[t.pools.timers.first().index]
 		if !t.serveQueue(p) {
 			if next := t.balance(p); next > t.clock {
+				p.vacated = min(p.vacated, uint32(p.free.len))
 				t.setPoolTimer(p, min(next, t.overdueAt(p)))
 				t.removePoolIfUnused(p)
 			}
@@ -69,9 +74,20 @@ func (g *itemGrant) overdueAt() time.Duration { return addSaturating(g.movedAt, 
 
 func (t *Table) isOverdue(g *itemGrant) bool { return t.clock >= g.overdueAt() }
 
-// shares is the balanced distribution of a pool's items.
+// A standing ranks the members by the evidence that they can run a shard.
+type standing uint8
+
+const (
+	absent standing = iota // the session has ended, or a quota prevents the member from getting its share
+	paused                 // see pauseMember
+	joined
+	ready
+)
+
+// shares is the balanced distribution of a pool's items among the members with a minimum standing.
 type shares struct {
-	base int // share of every member
+	minimum standing
+	base    int // share of every such member
 	// spare is the number of members that may still get one more than base. It is negative if too
 	// many members have more.
 	spare int
@@ -85,91 +101,122 @@ func (s shares) isAbove(shards int) bool {
 	return shards > s.base+1 || (shards == s.base+1 && s.spare < 0)
 }
 
-func (t *Table) sharesOf(p *pool) shares {
-	live := 0
+func (t *Table) standingOf(p *pool, m *member) standing {
+	switch isCapped := len(m.requests) > 0 && m.grantable() == nil; {
+	case !t.isValid(m.hold), isCapped && m.kept.len() <= len(p.items)/len(p.members):
+		return absent
+	case m.phase == confirmed:
+		return ready
+	case m.pause > 0:
+		return paused
+	}
+	return joined
+}
+
+// sharesOf returns the shares of the members with the given standing or a higher one. If there are
+// none, it lowers the standing.
+func (t *Table) sharesOf(p *pool, minimum standing) shares {
+	items, count := len(p.items), 0
 	for _, m := range p.members {
-		if t.isValid(m.hold) {
-			live++
+		if t.standingOf(p, m) >= minimum {
+			count++
+		} else if t.isValid(m.hold) {
+			items -= m.kept.len()
 		}
 	}
-	if live == 0 {
-		return shares{}
+	switch {
+	case count == 0 && minimum > paused:
+		return t.sharesOf(p, minimum-1)
+	case count == 0:
+		return shares{minimum: minimum}
 	}
-	s := shares{base: len(p.items) / live, spare: len(p.items) % live}
+	s := shares{minimum: minimum, base: items / count, spare: items % count}
 	for _, m := range p.members {
-		if m.kept.len() > s.base && t.isValid(m.hold) {
+		if m.kept.len() > s.base && t.standingOf(p, m) >= minimum {
 			s.spare--
 		}
 	}
 	return s
 }
 
-// A survey describes the members of a pool that have queued requests.
+// A survey describes the members that have shares and queued requests.
 type survey struct {
-	outdated *member // a member with an outdated shard, or any member of a deleted pool
-	receiver *member // the member below its share that should get the next free item
+	receiver *member // the member below its share that has the fewest shards
 	donor    *member // the member above its share that has the most shards
-	wanted   int     // number of shards that the ready members below their shares can take at once
-	// nextReady is the cluster time at which another member below its share becomes ready, or Forever.
-	nextReady time.Duration
+	wanted   int     // number of moves that the ready members below their shares can take at once
 }
 
-func (t *Table) surveyMembers(p *pool) survey {
-	t.budget.chargeSteps(len(p.members))
-	s, shares := survey{nextReady: Forever}, t.sharesOf(p)
+func (t *Table) surveyMembers(p *pool, minimum standing) (s survey) {
+	shares := t.sharesOf(p, minimum)
 	for _, m := range p.members {
 		switch n := m.kept.len(); {
-		case !t.isRequesting(m):
-		case m.outdated.len() > 0 || p.isDeleted():
-			return survey{outdated: m}
+		case len(m.requests) == 0 || t.standingOf(p, m) < shares.minimum:
 		case shares.isAbove(n):
 			if s.donor == nil || n > s.donor.kept.len() {
 				s.donor = m
 			}
-		case shares.isBelow(n):
-			if s.receiver == nil || t.receivesBefore(m, s.receiver) {
+		case shares.isBelow(n) && m.grantable() != nil:
+			if s.receiver == nil || n < s.receiver.kept.len() {
 				s.receiver = m
 			}
-			if t.clock >= m.readyAt {
-				s.wanted += min(len(m.requests), max(shares.base-n, 1))
-			} else {
-				s.nextReady = min(s.nextReady, m.readyAt)
+			if m.phase == confirmed {
+				// A member starts with one move, in case its first shard makes it crash.
+				s.wanted += min(len(m.requests), max(shares.base-n, 1), n+1)
 			}
 		}
 	}
 	return s
 }
 
-// receivesBefore reports whether a should get a free item before b. A paused member comes last,
-// because it would otherwise take the shards that move for the benefit of others.
-func (t *Table) receivesBefore(a, b *member) bool {
-	isPaused := func(m *member) bool { return m.pause > 0 && t.clock < m.readyAt }
-	if isPaused(a) != isPaused(b) {
-		return isPaused(b)
-	}
-	return a.kept.len() < b.kept.len()
-}
-
 // balance gives one member an instruction and returns 0, if that is possible. Otherwise it returns
 // the cluster time at which one may become possible without a change to the pool, or Forever.
 func (t *Table) balance(p *pool) (next time.Duration) {
-	switch s := t.surveyMembers(p); {
-	case s.outdated != nil && p.isDeleted():
-		t.failWaiter(s.outdated.requests[0], NoPool)
-	case s.outdated != nil:
-		t.startMove(p, s.outdated, &s.outdated.outdated)
-	case p.resized > 0:
-		return Forever
-	case s.receiver != nil && p.free.len > 0:
+	t.budget.chargeSteps(len(p.members))
+	next = Forever
+	for _, m := range p.members {
+		switch {
+		case !t.isRequesting(m):
+			continue
+		case p.isDeleted():
+			t.failWaiter(m.requests[0], NoPool)
+		case m.outdated.len() > 0:
+			t.startMove(p, m, &m.outdated)
+		case m.phase != settling:
+			continue
+		case t.clock < m.readyAt:
+			next = min(next, m.readyAt)
+			continue
+		default: // A move of no shard makes a live member send a new request.
+			m.phase = probed
+			t.touch(m.hold)
+			t.sendMove(m, 0)
+		}
+		return 0
+	}
+	if p.resized > 0 {
+		return next
+	}
+	return min(next, t.distribute(p))
+}
+
+// distribute is like balance, but only grants a free item or moves a shard that exceeds a share.
+func (t *Table) distribute(p *pool) time.Duration {
+	minimum := ready
+	if p.vacated > 0 && p.free.len > 0 {
+		minimum = joined
+	}
+	switch s := t.surveyMembers(p, minimum); {
+	case p.free.len > 0 && s.receiver != nil:
 		if t.clock < p.opensAt {
 			return p.opensAt
 		}
-		t.grantItemTo(s.receiver.requests[0], p, t.nextFreeItem(p), 0)
-	case s.donor == nil:
+		p.vacated = max(p.vacated, 1) - 1
+		t.grantItemTo(s.receiver.grantable(), p, t.nextFreeItem(p), 0)
+	case p.free.len > 0 || s.donor == nil:
 		return Forever
 	default:
 		if until := t.movesBusyUntil(p, min(s.wanted, maxMoves)); until > t.clock {
-			return min(until, s.nextReady)
+			return until
 		}
 		t.startMove(p, s.donor, &s.donor.kept)
 	}
@@ -200,7 +247,11 @@ func (t *Table) startMove(p *pool, m *member, shards *orderedList[hold]) {
 	g.moveKey, g.movedAt = t.entry.nextOrdinal(), t.clock
 	p.moving.push(g.moveKey, h)
 	t.touch(h)
+	t.sendMove(m, h.token)
+}
+
+func (t *Table) sendMove(m *member, token uint64) {
 	w := m.requests[0]
 	t.removeFromQueues(w)
-	t.finishWaiter(w, Reply{Code: Move, Index: t.entry.index, Token: h.token})
+	t.finishWaiter(w, Reply{Code: Move, Index: t.entry.index, Token: token})
 }

@@ -26,9 +26,9 @@ const (
 
 // member is the part of a hold that makes it a membership.
 type member struct {
-	// readyAt is the cluster time from which shards may move to the member. It is the end of the
-	// settle time, or of a pause.
+	// readyAt is the cluster time at which the member's settle time or pause ends.
 	readyAt time.Duration
+	phase   memberPhase
 	// pause is the length of the latest pause, or 0; see pauseMember.
 	pause time.Duration
 
@@ -36,7 +36,26 @@ type member struct {
 	hold     *hold
 	requests []*waiter         // oldest first
 	kept     orderedList[hold] // shards that are neither moving nor outdated, by token
-	outdated orderedList[hold] // shards that must move because the pool has changed, by token
+	outdated orderedList[hold] // shards that must move because of a break or a change, by token
+}
+
+// A memberPhase is a step toward readiness. The numeric values are stored.
+type memberPhase uint8
+
+const (
+	settling  memberPhase = iota
+	probed                // readyAt has passed, and the table has ended a request
+	confirmed             // the member has sent a request since readyAt
+)
+
+// grantable returns the oldest request of the member that can get a shard, or nil.
+func (m *member) grantable() *waiter {
+	for _, w := range m.requests {
+		if !w.extras().movesOnly {
+			return w
+		}
+	}
+	return nil
 }
 
 // member returns the member with the given token, or nil.
@@ -92,7 +111,7 @@ func (t *Table) indexShards(p *pool) {
 		case g.moveKey != 0:
 			moving = append(moving, h)
 		case m == nil:
-		case g.count != p.def.Count || t.pools.items[h.lock.name].pool != p:
+		case g.count != p.def.Count || t.pools.items[h.lock.name].pool != p || h.details().breakMark != nil:
 			m.outdated.push(h.token, h)
 		default:
 			m.kept.push(h.token, h)
@@ -113,10 +132,20 @@ func (h *hold) isShard() bool { return h.details().item != nil && h.details().it
 // poolOf returns the pool of a shard.
 func (t *Table) poolOf(h *hold) *pool { return t.locks.byName[h.poolName()].asPool() }
 
-// endShard records that the work under a shard has ended. isReturned is true if the owner has used
-// and released the hold. If it did so without a move, endShard returns the cluster time before which
-// the shard must not restart. Otherwise it returns 0.
-func (t *Table) endShard(h *hold, isReturned bool, workEnd *WorkEnd) (restartAt time.Duration) {
+// stopBrokenShard asks the owner of a shard to stop at the start of a break's grace period.
+func (t *Table) stopBrokenShard(h *hold) {
+	p := t.poolOf(h)
+	if m := p.member(h.details().item.member); m != nil && m.kept.get(h.token) != nil {
+		m.kept.remove(h.token)
+		m.outdated.insert(h.token, h)
+		t.wakePool(p)
+	}
+}
+
+// endShard records that the work under a shard has ended. The reason is NotEnded for an unused
+// grant. If the owner has released the shard without a move, endShard returns the cluster time before
+// which the shard must not restart. Otherwise it returns 0.
+func (t *Table) endShard(h *hold, reason EndReason, workEnd *WorkEnd) (restartAt time.Duration) {
 	p, g := t.poolOf(h), h.details().item
 	m, failures := p.member(g.member), g.failures
 	wasKept := m != nil && m.kept.get(h.token) != nil
@@ -128,7 +157,11 @@ func (t *Table) endShard(h *hold, isReturned bool, workEnd *WorkEnd) (restartAt 
 	p.delayed++
 	g.failures = 0
 	t.wakePool(p)
-	if !isReturned || !wasKept {
+	if m == nil && !isAbnormal(reason) {
+		p.vacated++
+		t.touch(p)
+	}
+	if reason != Released || !wasKept {
 		return 0
 	}
 	if workEnd.OrZero().Result.Outcome == locktypes.Failed {
@@ -143,7 +176,7 @@ func (t *Table) endShard(h *hold, isReturned bool, workEnd *WorkEnd) (restartAt 
 	return addSaturating(h.since, restartDelay*time.Duration(max(g.failures, 1)))
 }
 
-// pauseMember suspends the moves to a member whose work has failed, so that a broken member rarely
+// pauseMember ends the readiness of a member whose work has failed, so that a broken member rarely
 // interrupts working shards. The pause doubles if the member fails again soon after its end.
 func (t *Table) pauseMember(p *pool, m *member) {
 	maxPause := maxPauseFactor * p.def.Settle
@@ -153,7 +186,7 @@ func (t *Table) pauseMember(p *pool, m *member) {
 	case t.clock >= m.readyAt:
 		m.pause = min(2*m.pause, maxPause)
 	}
-	m.readyAt = max(m.readyAt, addSaturating(t.clock, m.pause))
+	m.readyAt, m.phase = max(m.readyAt, addSaturating(t.clock, m.pause)), settling
 	t.touch(m.hold)
 }
 
@@ -169,8 +202,8 @@ func (t *Table) removeShard(h *hold) {
 }
 
 // retryElsewhere grants the item of a removed shard to another member if its work has failed. By
-// the shares, the item would return to the same member, which may be broken. The token selects the
-// new member, so that repeated failures eventually reach every member.
+// the shares, the item could keep returning to broken members. The token selects the new member, so
+// that repeated failures eventually reach every one that is not new.
 func (t *Table) retryElsewhere(h *hold) {
 	p, g, name := t.poolOf(h), h.details().item, h.lock.name
 	isFree := t.locks.byName[name] == nil && t.pools.items[name].pool == p
@@ -178,22 +211,29 @@ func (t *Table) retryElsewhere(h *hold) {
 		return
 	}
 	t.budget.chargeSteps(len(p.members))
-	var candidates []*member
+	// The preference is for another member that is not new, then for a new one, then for the same.
+	var byPreference [3][]*member
 	for _, m := range p.members {
-		if m.hold.token != g.member && t.isRequesting(m) {
-			candidates = append(candidates, m)
+		rank := 0
+		if m.hold.token == g.member {
+			rank = 2
+		} else if t.standingOf(p, m) == joined {
+			rank = 1
+		}
+		if t.isValid(m.hold) && m.grantable() != nil {
+			byPreference[rank] = append(byPreference[rank], m)
 		}
 	}
-	if m := p.member(g.member); len(candidates) == 0 && t.isRequesting(m) {
-		candidates = append(candidates, m)
-	}
-	if len(candidates) > 0 {
-		m := candidates[(h.token*fingerprintMultiplier>>32)%uint64(len(candidates))]
-		t.grantItemTo(m.requests[0], p, name, g.failures)
+	for _, members := range byPreference {
+		if len(members) > 0 {
+			m := members[(h.token*fingerprintMultiplier>>32)%uint64(len(members))]
+			t.grantItemTo(m.grantable(), p, name, g.failures)
+			return
+		}
 	}
 }
 
-// isRequesting reports whether m, which may be nil, can receive an instruction now.
+// isRequesting reports whether m can receive an instruction now.
 func (t *Table) isRequesting(m *member) bool {
-	return m != nil && len(m.requests) > 0 && t.isValid(m.hold)
+	return len(m.requests) > 0 && t.isValid(m.hold)
 }

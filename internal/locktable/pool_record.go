@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -28,12 +29,12 @@ func (p *pool) appendKey(b []byte) []byte { return append(append(b, keyPool), p.
 
 func (p *pool) appendValue(b []byte) []byte {
 	b = binary.AppendUvarint(append(b, recordVersion), p.timer.index)
-	b = binary.AppendUvarint(b, uint64(p.cursor))
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(p.cursor)), uint64(p.vacated))
 	return session.AppendDuration(session.AppendDuration(b, p.opensAt), p.timer.at)
 }
 
 func (p *pool) size() (encoded, memory int) {
-	encoded = 40 + len(p.lock.name)
+	encoded = 48 + len(p.lock.name)
 	if p.removed {
 		return encoded, 0
 	}
@@ -68,6 +69,7 @@ func (d *poolDefinition) size() (encoded, memory int) {
 func (d *holdDetails) appendPoolDetails(b []byte) []byte {
 	if m := d.member; m != nil {
 		b = session.AppendDuration(session.AppendDuration(append(b, holdAsMember), m.readyAt), m.pause)
+		b = append(b, byte(m.phase))
 	}
 	if g := d.item; g != nil {
 		b = binary.AppendUvarint(append(b, holdAsItem), uint64(g.poolLen))
@@ -87,6 +89,7 @@ func (l *Loader) readPoolHold(key []byte, c session.Cursor) (*hold, error) {
 	switch rest := c; rest.Byte() {
 	case holdAsMember:
 		m = &member{readyAt: rest.Duration(), pause: rest.Duration()}
+		m.phase = memberPhase(rest.Uint(uint64(confirmed)))
 		c = rest
 	case holdAsItem:
 		g = &itemGrant{
@@ -126,6 +129,7 @@ func (l *Loader) readPool(name string, c session.Cursor) (row, error) {
 	}
 	p := l.loadedPool(name)
 	p.timer.index, p.cursor = c.Uint64(), uint32(c.Uint(locktypes.MaxPoolItems))
+	p.vacated = uint32(c.Uint(math.MaxUint32))
 	p.opensAt, p.timer.at = c.Duration(), c.Duration()
 	return p, c.Close()
 }

@@ -34,6 +34,8 @@ type poolMember struct {
 	session  session.Ref
 	token    uint64
 	hasLeft  bool
+	isDead   bool // the member does nothing
+	account  *locktable.Account
 	isStuck  bool            // the member does not release its moving shards
 	requests map[uint64]bool // by sequence number
 	seen     []uint64
@@ -131,6 +133,9 @@ func (env *poolEnv) follow(m *poolMember, r locktable.Reply) {
 		m.shards, env.owners[r.Item] = append(m.shards, s), s
 		env.starts++
 	case locktable.Move:
+		if r.Token == 0 {
+			return
+		}
 		s := m.shard(r.Token)
 		if s == nil || s.isMoving {
 			env.t.Fatalf("entry %d moves the token %d, which is %+v", env.index, r.Token, s)
@@ -197,6 +202,8 @@ func (env *poolEnv) release(s *ownedShard, outcome locktypes.Outcome) {
 func (env *poolEnv) step(m *poolMember) bool {
 	i := slices.IndexFunc(m.shards, func(s *ownedShard) bool { return s.isMoving || m.hasLeft })
 	switch {
+	case m.isDead:
+		return false
 	case m.hasLeft && m.token != 0:
 		env.apply(&locktable.Release{Request: env.request(m.session), Name: poolName, Token: m.token})
 		m.token = 0
@@ -205,9 +212,14 @@ func (env *poolEnv) step(m *poolMember) bool {
 	case !m.hasLeft && len(m.requests) < 8:
 		a := env.acquire(m.session, locktable.Options{Member: m.token})
 		a.Seen, m.seen = m.seen, nil
-		m.requests[a.Seq] = true
-		if r := env.apply(a); r.Code != locktable.Queued {
+		a.For, m.requests[a.Seq] = m.account, true
+		r := env.apply(a)
+		if r.Code != locktable.Queued {
 			delete(m.requests, a.Seq)
+		}
+		if r.Code == locktable.HoldQuota || r.Code == locktable.WaitQuota {
+			return false
+		} else if r.Code != locktable.Queued {
 			env.follow(m, r)
 		}
 	default:
@@ -258,8 +270,8 @@ func (env *poolEnv) checkBalance() (starts int) {
 	if _, waits := env.table.Totals(); waits != 0 {
 		env.t.Fatalf("the requests of members count as %d waiters", waits)
 	}
-	if work := env.table.Work(); work.Pending || work.Left {
-		env.t.Fatalf("a balanced pool has the work %+v", work)
+	if env.table.PoolTimers() > 0 {
+		env.t.Fatalf("a balanced pool has the work %+v", env.table.Work())
 	}
 	starts, env.starts = env.starts, 0
 	return starts
@@ -342,6 +354,71 @@ func TestOverdueMovesDoNotBlockOthers(t *testing.T) {
 	}
 }
 
+// A replica that crashes within its settle time leaves a membership behind until its session expires.
+func TestCrashingReplicaGetsNoShards(t *testing.T) {
+	env := startPool(t, 24, 3)
+	healthy := env.members[0]
+	for i := range 60 {
+		m := env.join()
+		env.run(time.Second)
+		m.isDead = true
+		if i >= 15 {
+			env.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{env.members[3+i-15].session}})
+		}
+		switch {
+		case i == 30:
+			env.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{env.members[1].session}})
+		case i%2 == 0:
+			env.release(healthy.shards[0], locktypes.Succeeded)
+		}
+		env.run(0)
+		if running := len(healthy.shards) + len(env.members[1].shards) + len(env.members[2].shards); running != 24 {
+			t.Fatalf("after %d crashes, the healthy members run %d shards", i+1, running)
+		}
+	}
+}
+
+func TestPausedMemberGetsNoRestartingShard(t *testing.T) {
+	env := startPool(t, 4, 2)
+	healthy, broken := env.members[0], env.members[1]
+	for len(broken.shards) > 0 {
+		env.release(broken.shards[0], locktypes.Failed)
+	}
+	env.run(time.Second)
+	env.release(healthy.shards[0], locktypes.Succeeded)
+	env.run(time.Second)
+	if len(healthy.shards) != 4 {
+		t.Errorf("the healthy member has %d shards, want all", len(healthy.shards))
+	}
+}
+
+func TestQuotaStrandsNoShards(t *testing.T) {
+	for _, quota := range []locktable.Account{{Name: "a", Holds: 4}, {Name: "a", Waits: 1}} {
+		env := newPoolEnv(t)
+		env.setCount(16)
+		env.join()
+		env.join().account = &quota
+		env.join().account = &quota
+		for _, count := range []uint32{16, 12} {
+			env.setCount(count)
+			env.run(time.Minute)
+			usage := slices.Collect(env.table.Accounts())[0]
+			if len(env.owners) != int(count) || (quota.Holds > 0 && usage.Holds > int(quota.Holds)) {
+				t.Fatalf("%+v: %d of %d shards run, with the usage %+v", quota, len(env.owners), count, usage)
+			}
+		}
+	}
+}
+
+func TestBreakMovesShardAtOnce(t *testing.T) {
+	env := startPool(t, 2, 1)
+	s := env.owners["0"]
+	env.apply(&locktable.Break{Name: poolName + "/0", Token: s.token, Grace: time.Hour})
+	if !s.isMoving {
+		t.Error("the owner was not asked to stop")
+	}
+}
+
 func TestLargestPoolHasBoundedEntries(t *testing.T) {
 	env := newPoolEnv(t)
 	env.setCount(locktypes.MaxPoolItems)
@@ -352,7 +429,9 @@ func TestLargestPoolHasBoundedEntries(t *testing.T) {
 	if r := env.apply(env.acquire(env.open(), locktable.Options{Join: true})); r.Code != locktable.PoolFull {
 		t.Fatalf("one more member: got %v", r.Code)
 	}
-	for env.clock = time.Minute; len(env.owners) < len(env.members); {
+	env.clock = locktypes.DefaultSettle / 2
+	env.apply(&locktable.Tick{Term: 1})
+	for env.table.Work().Left {
 		env.apply(&locktable.Tick{Term: 1})
 	}
 	expire := &locktable.Expire{Term: 1}

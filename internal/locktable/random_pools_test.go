@@ -141,6 +141,8 @@ func disturbMember(env *poolEnv, gen *commandGen, m *poolMember) {
 		m.isStuck = !m.isStuck
 	case k == 3 && m.token != 0:
 		env.apply(&locktable.Break{Name: poolName, Token: m.token, Now: true})
+	case k == 6:
+		m.account = &locktable.Account{Name: "limited", Holds: gen.rng.Uint32N(20)}
 	case len(m.shards) == 0:
 	case k < 6:
 		s := m.shards[gen.intN(len(m.shards))]
@@ -156,9 +158,9 @@ func calmPool(env *poolEnv, gen *commandGen) {
 	env.apply(&locktable.SetSlots{Name: poolName})
 	env.apply(&locktable.EndEmbargo{Term: 1})
 	for _, m := range env.members {
-		m.isStuck = false
+		m.isStuck, m.account = false, nil
 	}
-	env.run(locktable.MaxLeaseTTL)
+	env.run(24 * time.Hour)
 	for _, name := range env.table.Names("") { // such as keys, which need not expire
 		if v, _ := env.table.Lock(name, 1); v.Pool.Name == "" && len(v.Holders) > 0 && v.Holders[0].IsKey {
 			env.apply(&locktable.Break{Name: name, Token: v.Holders[0].Token, Now: true})
@@ -168,5 +170,5 @@ func calmPool(env *poolEnv, gen *commandGen) {
 		env.apply(&locktable.SetPool{Name: poolName, Config: gen.poolConfig()})
 	}
 	env.join()
-	env.run(locktable.MaxLeaseTTL)
+	env.run(24 * time.Hour)
 }

@@ -213,7 +213,7 @@ const waiterWithLimit = 5
 const waiterWithClaim = 6
 
 // waiterWithMember is the version of the record of a member's queued request. It consists of the
-// token of the membership, followed by a complete record of one of the other versions.
+// token of the membership and movesOnly, followed by a complete record of one of the other versions.
 const waiterWithMember = 7
 
 // hasOptions reports whether the record of the waiter needs the fields of waiterWithOptions.
@@ -225,7 +225,7 @@ func (w *waiter) hasOptions() bool {
 func (w *waiter) appendValue(b []byte) []byte {
 	x, hasOptions := w.extras(), w.hasOptions()
 	if x.member != 0 && w.outcome.Code == 0 {
-		b = binary.AppendUvarint(append(b, waiterWithMember), x.member)
+		b = session.AppendBool(binary.AppendUvarint(append(b, waiterWithMember), x.member), x.movesOnly)
 	}
 	if x.claim != nil && w.outcome.Code == 0 {
 		b = session.AppendDuration(x.claim.appendTo(append(b, waiterWithClaim)), x.recheckAt)

@@ -93,7 +93,7 @@ const (
 	// NoPool means that the pool does not exist, or has been deleted.
 	NoPool Code = 34
 	// Move is the outcome of a member's request. The member must stop the work under the shard with
-	// the reply's token, and then release it.
+	// the reply's token, and then release it. The token 0 only asks for a new request.
 	Move Code = 35
 	// PoolFull means that the pool has [locktypes.MaxPoolMembers] members.
 	PoolFull Code = 36

@@ -122,7 +122,7 @@ func (w *waiter) size() (encoded, memory int) {
 		encoded += 4
 	}
 	if w.outcome.Code == 0 && w.extras().member != 0 {
-		encoded += 11
+		encoded += 12
 	}
 	if w.outcome.Code == 0 && w.extras().claim != nil {
 		encoded, memory = encoded+maxClaimSize+10, memory+maxClaimSize

@@ -447,7 +447,7 @@ class Client(BaseClient):
             name: The name of the pool. The client needs the permission to break that lock.
             count: The number of items, which are named from "0". The maximum is 100,000.
             items: Distinct item names, of at most 120 KiB in total, instead of a count.
-            settle: The time for which a new member gets only free items, before shards move to it.
+            settle: The time for which a new member waits before running shards move to it.
                 Default: 10 seconds.
         """
         _pools.set_pool(self._worker, name, count, items, settle).result()

@@ -21,7 +21,7 @@ export interface PoolOptions extends CallOptions {
   /** Distinct item names, of at most 120 KiB in total. */
   items?: readonly string[] | undefined;
   /**
-   * How long a new member gets only free items, before shards move to it. The range is 10 ms to 1
+   * How long a new member waits before running shards move to it. The range is 10 ms to 1
    * hour. Default: 10 seconds.
    */
   settle?: Duration | undefined;

@@ -29,8 +29,8 @@ type PoolConfig struct {
 	// listed.
 	Count uint32
 	Items []string `wire:"100000,512"` // distinct item names
-	// Settle is the time for which a new member gets only free items, before shards move to it. 0
-	// selects 10 seconds.
+	// Settle is the time for which a new member waits before running shards move to it. 0 selects
+	// 10 seconds.
 	Settle time.Duration
 }
 

@@ -97,6 +97,12 @@ func (d *driver) finishShards(id, count int) {
 	}
 }
 
+// isMove reports whether m asks a member to release a shard.
+func isMove(m wire.Message) bool {
+	over, ok := m.(*wire.WaitOver)
+	return ok && over.Outcome.Code == wire.Move && over.Outcome.Token != 0
+}
+
 func shardsMove(fx *fixture) {
 	first, second := fx.connect(longTTL), fx.connect(longTTL)
 	first.callWantError(Request{Op: "shards", Name: "p"}, "no-pool")
@@ -110,9 +116,15 @@ func shardsMove(fx *fixture) {
 	checkEqual(fx, "the shard is marked as a candidate", holder.Origin.Candidate, true)
 
 	// A move arrives although its first notification is lost. The shard stays held while it stops.
-	disconnected := first.proxy.once(wire.TypeWaitOver, disconnect)
+	var disconnected atomic.Bool
+	first.proxy.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
+		if isMove(m) && !disconnected.Swap(true) {
+			return disconnect(c, m)
+		}
+		return m
+	})
 	secondID, _ := second.startShards(0)
-	fx.await("the move", disconnected)
+	fx.await("the move", disconnected.Load)
 	moving := first.next(firstID, "stopping")
 	first.release(first.call(lock("barrier"))) // a premature release would be applied by now
 	checkEqual(fx, "holder of a stopping shard", fx.holder("p/"+moving.Item).Token, moving.Token)
@@ -188,7 +200,7 @@ func moveOvertakesGrant(fx *fixture) {
 		case over.Outcome.Item == "old":
 			grant.Store(over)
 			return nil
-		case over.Outcome.Code == wire.Move:
+		case isMove(over):
 			return rawFrames{m, append(encode(m), encode(grant.Load())...)}
 		}
 		return m

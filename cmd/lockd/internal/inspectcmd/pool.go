@@ -75,7 +75,7 @@ func poolCommand(p *command.Program) *cli.Command {
 					&cli.IntFlag{Name: "count", Usage: "Create `N` items, named 0 to N-1; at most 100,000"},
 					&cli.DurationFlag{
 						Name: "settle", Value: locktypes.DefaultSettle,
-						Usage: "Give a new member only free items for `DURATION`, before shards move to it",
+						Usage: "Wait for `DURATION` before running shards move to a new member",
 					},
 				},
 				Action: action(p, runPoolSet),

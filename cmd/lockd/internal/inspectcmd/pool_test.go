@@ -54,7 +54,7 @@ func TestPoolCommands(t *testing.T) {
 		{"leader p", exit.Failure, `"p" is a pool; .* p/ITEM`},
 		{"check-token p 1", exit.Failure, `"p" is a pool; .* p/ITEM`},
 		{"pool set r a,b", 0, `"a,b" is the name of one item`},
-		{"pool set r \ufeffa\r b", 0, `has 2 items\n.*1 lock is still held, but not in the pool, such as \["r/old"\]`},
+		{"pool set r \ufeffa b", 0, `has 2 items\n.*1 lock is still held, but not in the pool, such as \["r/old"\]`},
 		{"pool show r", 0, `\na +free(?s:.*)r/old`},
 		{"pool delete r", 0, `r/old`},
 		{"pool delete p", 0, `deleted pool "p"`},

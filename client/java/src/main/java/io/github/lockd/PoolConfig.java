@@ -14,7 +14,7 @@ import java.util.Set;
  *
  * @param count the number of items, up to 100,000, or 0 if they are listed
  * @param items distinct item names, of at most 120 KiB in total
- * @param settle the time for which a new member gets only free items, before shards move to it,
+ * @param settle the time for which a new member waits before running shards move to it,
  *     from 10 ms to an hour. Zero selects 10 seconds.
  */
 public record PoolConfig(int count, List<String> items, Duration settle) {
