@@ -11,20 +11,23 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-const shardsPerMember = 100
+const (
+	shardsPerMember = 100
+	defaultSettle   = 10 * time.Second
+	checkpointDelay = 1500 * time.Millisecond // until the nodes have written their checkpoints
+)
 
 // shardSizes are the numbers of shards in shardTrials.
 var shardSizes = [...]int{1000, 10_000}
 
 // shardTrials run only if they are selected by name.
-var shardTrials = []trial{shardTrial(shardSizes[0], 0), shardTrial(shardSizes[1], 0)}
+var shardTrials = []trial{shardTrial(shardSizes[0], defaultSettle), shardTrial(shardSizes[1], defaultSettle)}
 
 func shardRows() (all []row) {
 	for _, size := range shardSizes {
 		for _, r := range []row{
 			{"first-cpu", "server CPU for the first assignment, s", false, 2},
 			{"first-time", "duration of the first assignment, s", false, 2},
-			{"first-pair", "pair latency p99 of another lock meanwhile, ms", false, 1},
 			{"idle-entries", "log entries while idle", false, 0},
 			{"idle-cpu", "idle server CPU / that of sessions with one lock", false, 2},
 			{"join-moves", "shards that a join interrupts", false, 0},
@@ -34,7 +37,9 @@ func shardRows() (all []row) {
 			{"exit", "exit of a member → all shards owned, s", false, 3},
 			{"kill", "kill of a member, TTL 15 s → all shards owned, s", false, 2},
 			{"rollout-moves", "moves per shard in a surge rollout", false, 3},
-			{"rollout-pair", "pair latency p99 of another lock meanwhile, ms", false, 1},
+			{"rollout-grant", "time to acquire another lock meanwhile, p99, ms", false, 1},
+			{"recount", "change of the count → all shards owned, s", false, 2},
+			{"recount-grant", "time to acquire another lock meanwhile, p99, ms", false, 1},
 		} {
 			r.key, r.label = fmt.Sprint(r.key, size), fmt.Sprintf("%d shards: %s", size, r.label)
 			all = append(all, r)
@@ -47,13 +52,15 @@ func shardRows() (all []row) {
 // this process, each with its own client.
 func shardTrial(size int, settle time.Duration) trial {
 	run := func(ctx context.Context, _ *cluster, s scale, j job) (_ metrics, err error) {
-		r := &shardRun{fleet: newFleet(ctx, j), scale: s, size: size, metrics: metrics{}}
+		r := &shardRun{fleet: newFleet(ctx, j), scale: s, size: size, settle: settle, metrics: metrics{}}
 		defer func() { err = errors.Join(err, r.close()) }()
 		r.admin = r.connect().client
 		if err := r.admin.SetPool(ctx, poolName, client.PoolConfig{Count: size, Settle: settle}); err != nil {
 			return nil, err
 		}
-		for _, phase := range []func(context.Context) error{r.start, r.idle, r.grow, r.shrink, r.rollOut} {
+		for _, phase := range []func(context.Context) error{
+			r.start, r.idle, r.grow, r.shrink, r.rollOut, r.recount,
+		} {
 			if err := phase(ctx); err != nil {
 				return nil, err
 			}
@@ -68,10 +75,11 @@ type shardRun struct {
 	*fleet
 	scale   scale
 	size    int
+	settle  time.Duration
 	admin   *client.Client
 	metrics metrics
 
-	referenceCPU time.Duration // of idle sessions with one lock each
+	referenceCPU float64 // of idle sessions with one lock each
 }
 
 func (r *shardRun) record(key string, value float64) { r.metrics[fmt.Sprint(key, r.size)] = value }
@@ -96,27 +104,24 @@ func (r *shardRun) start(ctx context.Context) (err error) {
 		}
 		r.join(m)
 	}
-	if err := r.await(ctx, func() bool { return r.starts > 0 }); err != nil {
-		return err
-	}
-	start := time.Now()
-	before, err := rig.ProcessTime(r.job.ServerPIDs...)
-	if err != nil {
-		return err
-	}
-	if err := r.probe(ctx, "first-pair", func() error { return r.awaitBalance(ctx, r.size) }); err != nil {
-		return err
-	}
-	after, err := rig.ProcessTime(r.job.ServerPIDs...)
-	r.record("first-cpu", (after - before).Seconds())
-	r.record("first-time", time.Since(start).Seconds())
-	return err
+	settled := time.Now().Add(r.settle + checkpointDelay)
+	var waitErr error
+	st, err := measureUsage(ctx, r.job, time.Now(), time.Now(), func() {
+		waitErr = r.await(ctx, func() bool { return r.starts > 0 })
+		start := time.Now()
+		waitErr = errors.Join(waitErr, r.awaitBalance(ctx, r.size))
+		r.record("first-time", time.Since(start).Seconds())
+		waitErr = errors.Join(waitErr, rig.Sleep(ctx, checkpointDelay))
+	})
+	r.record("first-cpu", st.ServerCPU.Seconds()-r.referenceCPU*st.Window.Seconds())
+	return errors.Join(err, waitErr, rig.Sleep(ctx, time.Until(settled)))
 }
 
-func (r *shardRun) idleCPU(ctx context.Context) (time.Duration, error) {
+// idleCPU returns the number of CPUs that the servers use.
+func (r *shardRun) idleCPU(ctx context.Context) (float64, error) {
 	from := time.Now().Add(r.scale.IdleWarmup)
 	st, err := measureUsage(ctx, r.job, from, from.Add(r.scale.IdleWindow), func() {})
-	return st.ServerCPU, errors.Join(err, context.Cause(ctx))
+	return st.ServerCPU.Seconds() / st.Window.Seconds(), errors.Join(err, context.Cause(ctx))
 }
 
 func (r *shardRun) idle(ctx context.Context) error {
@@ -130,7 +135,7 @@ func (r *shardRun) idle(ctx context.Context) error {
 	}
 	after, err := r.admin.Get(ctx, poolName)
 	r.record("idle-entries", float64(after.Index-before.Index))
-	r.record("idle-cpu", cpu.Seconds()/max(r.referenceCPU, time.Millisecond).Seconds())
+	r.record("idle-cpu", cpu/max(r.referenceCPU, 1e-4))
 	return err
 }
 
@@ -206,7 +211,7 @@ func (r *shardRun) shrink(ctx context.Context) error {
 // rollOut replaces every member. Each old member exits once its replacement has joined.
 func (r *shardRun) rollOut(ctx context.Context) error {
 	r.takeGaps()
-	return r.probe(ctx, "rollout-pair", func() error {
+	return r.probe(ctx, "rollout-grant", func() error {
 		for _, old := range slices.Clone(r.members) {
 			r.join(r.connect())
 			for count := 0; count < len(r.members); {
@@ -226,24 +231,43 @@ func (r *shardRun) rollOut(ctx context.Context) error {
 	})
 }
 
-// probe calls work, and meanwhile records the latency of pairs that start every 10 ms.
-func (r *shardRun) probe(ctx context.Context, key string, work func() error) error {
-	done := make(chan error, 1)
-	go func() { done <- work() }()
-	for latencies := []time.Duration{}; ; {
-		start := time.Now()
-		err := r.admin.WithLock(ctx, "probe", func(context.Context, *client.Lock) error { return nil })
-		if err != nil {
-			return errors.Join(err, <-done)
-		}
-		latencies = append(latencies, time.Since(start))
-		select {
-		case err := <-done:
-			var st stats
-			st.setPercentiles(latencies)
-			r.record(key, millis(st.P99))
+// recount changes the count, which restarts every shard.
+func (r *shardRun) recount(ctx context.Context) error {
+	return r.probe(ctx, "recount-grant", func() error {
+		start, count := time.Now(), r.size+1
+		if err := r.admin.SetPool(ctx, poolName, client.PoolConfig{Count: count, Settle: r.settle}); err != nil {
 			return err
-		case <-time.After(10 * time.Millisecond):
 		}
+		err := r.awaitBalance(ctx, count)
+		r.record("recount", time.Since(start).Seconds())
+		return err
+	})
+}
+
+// probe calls work, and records how long another process takes to acquire locks meanwhile.
+func (r *shardRun) probe(ctx context.Context, key string, work func() error) (err error) {
+	j := r.job
+	j.Workload, j.Clients = "open-loop", 8
+	prober, _, err := startWorker(ctx, j)
+	if err != nil {
+		return err
 	}
+	defer func() { err = errors.Join(err, prober.kill()) }()
+	if err := work(); err != nil {
+		return err
+	}
+	st, err := prober.finish()
+	var latencies []time.Duration
+	for _, a := range st.Attempts {
+		if a.Error != "" {
+			return errors.New(a.Error)
+		}
+		latencies = append(latencies, a.GrantedAt.Sub(a.Start))
+	}
+	if len(latencies) == 0 {
+		return errors.Join(err, errors.New("no other lock was granted"))
+	}
+	st.setPercentiles(latencies)
+	r.record(key, millis(st.P99))
+	return nil
 }

@@ -132,6 +132,7 @@ type poolIndex struct {
 	items  map[string]poolItem // by lock name
 	grants map[uint64]*hold    // by token; a hold can outlast its pool
 	leases map[poolLease]*hold // the grants that are leases, by their original IDs
+	loads  []load              // buffer of loadsOf
 }
 
 type poolItem struct {

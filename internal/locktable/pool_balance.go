@@ -101,9 +101,10 @@ func (s shares) isAbove(shards int) bool {
 	return shards > s.base+1 || (shards == s.base+1 && s.spare < 0)
 }
 
-func (t *Table) standingOf(p *pool, m *member) standing {
-	switch isCapped := len(m.requests) > 0 && m.grantable() == nil; {
-	case !t.isValid(m.hold), isCapped && m.kept.len() <= len(p.items)/len(p.members):
+// standingOf returns the standing of a member whose session is live.
+func (p *pool) standingOf(m *member) standing {
+	switch {
+	case m.isCapped() && m.kept.len() <= len(p.items)/len(p.members):
 		return absent
 	case m.phase == confirmed:
 		return ready
@@ -113,26 +114,47 @@ func (t *Table) standingOf(p *pool, m *member) standing {
 	return joined
 }
 
+// A load is the state of a member from which its share is computed.
+type load struct {
+	member   *member
+	standing standing
+	shards   int // 0 if the session has ended
+}
+
+// loadsOf returns the loads of all members. The result is valid until the next call.
+func (t *Table) loadsOf(p *pool) []load {
+	loads := t.pools.loads[:0]
+	for _, m := range p.members {
+		l := load{member: m}
+		if t.isValid(m.hold) {
+			l.standing, l.shards = p.standingOf(m), m.kept.len()
+		}
+		loads = append(loads, l)
+	}
+	t.pools.loads = loads
+	return loads
+}
+
 // sharesOf returns the shares of the members with the given standing or a higher one. If there are
 // none, it lowers the standing.
-func (t *Table) sharesOf(p *pool, minimum standing) shares {
-	items, count := len(p.items), 0
-	for _, m := range p.members {
-		if t.standingOf(p, m) >= minimum {
+func sharesOf(loads []load, items int, minimum standing) shares {
+	remaining, count := items, 0
+	for _, l := range loads {
+		if l.standing >= minimum {
 			count++
-		} else if t.isValid(m.hold) {
-			items -= m.kept.len()
+		} else {
+			remaining -= l.shards
 		}
 	}
 	switch {
 	case count == 0 && minimum > paused:
-		return t.sharesOf(p, minimum-1)
+		return sharesOf(loads, items, minimum-1)
 	case count == 0:
 		return shares{minimum: minimum}
 	}
-	s := shares{minimum: minimum, base: items / count, spare: items % count}
-	for _, m := range p.members {
-		if m.kept.len() > s.base && t.standingOf(p, m) >= minimum {
+	s := shares{minimum: minimum, base: remaining / count, spare: remaining % count}
+	for _, l := range loads {
+		if l.shards > s.base && l.standing >= minimum {
 			s.spare--
 		}
 	}
@@ -147,15 +169,16 @@ type survey struct {
 }
 
 func (t *Table) surveyMembers(p *pool, minimum standing) (s survey) {
-	shares := t.sharesOf(p, minimum)
-	for _, m := range p.members {
-		switch n := m.kept.len(); {
-		case len(m.requests) == 0 || t.standingOf(p, m) < shares.minimum:
+	loads := t.loadsOf(p)
+	shares := sharesOf(loads, len(p.items), minimum)
+	for _, l := range loads {
+		switch m, n := l.member, l.shards; {
+		case l.standing < shares.minimum || len(m.requests) == 0:
 		case shares.isAbove(n):
 			if s.donor == nil || n > s.donor.kept.len() {
 				s.donor = m
 			}
-		case shares.isBelow(n) && m.grantable() != nil:
+		case shares.isBelow(n) && !m.isCapped():
 			if s.receiver == nil || n < s.receiver.kept.len() {
 				s.receiver = m
 			}
@@ -175,14 +198,12 @@ func (t *Table) balance(p *pool) (next time.Duration) {
 	next = Forever
 	for _, m := range p.members {
 		switch {
-		case !t.isRequesting(m):
+		case m.phase != settling && m.outdated.len() == 0 && !p.isDeleted(), !t.isRequesting(m):
 			continue
 		case p.isDeleted():
 			t.failWaiter(m.requests[0], NoPool)
 		case m.outdated.len() > 0:
 			t.startMove(p, m, &m.outdated)
-		case m.phase != settling:
-			continue
 		case t.clock < m.readyAt:
 			next = min(next, m.readyAt)
 			continue

@@ -48,10 +48,14 @@ const (
 	confirmed             // the member has sent a request since readyAt
 )
 
+// isCapped reports whether the member's only request exceeds a quota. Such a request is always the
+// oldest; see requestInstruction.
+func (m *member) isCapped() bool { return len(m.requests) == 1 && m.requests[0].extra.movesOnly }
+
 // grantable returns the oldest request of the member that can get a shard, or nil.
 func (m *member) grantable() *waiter {
 	for _, w := range m.requests {
-		if !w.extras().movesOnly {
+		if !w.extra.movesOnly {
 			return w
 		}
 	}
@@ -217,7 +221,7 @@ func (t *Table) retryElsewhere(h *hold) {
 		rank := 0
 		if m.hold.token == g.member {
 			rank = 2
-		} else if t.standingOf(p, m) == joined {
+		} else if p.standingOf(m) == joined {
 			rank = 1
 		}
 		if t.isValid(m.hold) && m.grantable() != nil {
