@@ -79,7 +79,7 @@ type standing uint8
 
 const (
 	absent standing = iota // the session has ended, or a quota prevents the member from getting its share
-	paused                 // see pauseMember
+	broken                 // paused after consecutive failures; see pauseMember
 	joined
 	ready
 )
@@ -103,15 +103,19 @@ func (s shares) isAbove(shards int) bool {
 
 // standingOf returns the standing of a member whose session is live.
 func (p *pool) standingOf(m *member) standing {
+	// A member with more than the average keeps its share, because only such members give up shards.
+	hasFew := func() bool { return m.kept.len() <= len(p.items)/len(p.members) }
 	switch {
-	case m.isCapped() && m.kept.len() <= len(p.items)/len(p.members):
+	case m.isCapped() && hasFew():
 		return absent
 	case m.phase == confirmed:
 		return ready
-	case m.pause > 0:
-		return paused
+	case m.pause == 0:
+		return joined
+	case m.failures == brokenFailures && hasFew():
+		return broken
 	}
-	return joined
+	return ready // The pause only prevents moves on the member's behalf.
 }
 
 // A load is the state of a member from which its share is computed.
@@ -147,7 +151,7 @@ func sharesOf(loads []load, items int, minimum standing) shares {
 		}
 	}
 	switch {
-	case count == 0 && minimum > paused:
+	case count == 0 && minimum > broken:
 		return sharesOf(loads, items, minimum-1)
 	case count == 0:
 		return shares{minimum: minimum}
@@ -183,7 +187,7 @@ func (t *Table) surveyMembers(p *pool, minimum standing) (s survey) {
 				s.receiver = m
 			}
 			if m.phase == confirmed {
-				// A member starts with one move, in case its first shard makes it crash.
+				// A member starts with one move, in case its work fails at once.
 				s.wanted += min(len(m.requests), max(shares.base-n, 1), n+1)
 			}
 		}

@@ -18,10 +18,12 @@ const (
 	// multiplied by the number of consecutive failures, up to maxFailures.
 	restartDelay = time.Second
 	maxFailures  = 5
-	// stableShardAge is the duration of a hold after which the shard's earlier failures do not count.
+	// stableShardAge is the duration of a hold after which earlier failures do not count.
 	stableShardAge = time.Minute
 	// maxPauseFactor limits the pause of a failing member to a multiple of the settle time.
 	maxPauseFactor = 32
+	// brokenFailures is the number of consecutive failures after which a member counts as broken.
+	brokenFailures = 2
 )
 
 // member is the part of a hold that makes it a membership.
@@ -31,6 +33,8 @@ type member struct {
 	phase   memberPhase
 	// pause is the length of the latest pause, or 0; see pauseMember.
 	pause time.Duration
+	// failures is the number of consecutive failures of the member's work, up to brokenFailures.
+	failures uint8
 
 	// The following fields are derived.
 	hold     *hold
@@ -168,10 +172,15 @@ func (t *Table) endShard(h *hold, reason EndReason, workEnd *WorkEnd) (restartAt
 	if reason != Released || !wasKept {
 		return 0
 	}
-	if workEnd.OrZero().Result.Outcome == locktypes.Failed {
-		if t.clock-h.since >= stableShardAge {
-			failures = 0
+	hasFailed := workEnd.OrZero().Result.Outcome == locktypes.Failed
+	if !hasFailed || t.clock-h.since >= stableShardAge {
+		failures = 0
+		if m.failures > 0 {
+			m.failures = 0
+			t.touch(m.hold)
 		}
+	}
+	if hasFailed {
 		if failures == 0 { // A shard that has also failed elsewhere is no evidence against the member.
 			t.pauseMember(p, m)
 		}
@@ -180,16 +189,17 @@ func (t *Table) endShard(h *hold, reason EndReason, workEnd *WorkEnd) (restartAt
 	return addSaturating(h.since, restartDelay*time.Duration(max(g.failures, 1)))
 }
 
-// pauseMember ends the readiness of a member whose work has failed, so that a broken member rarely
-// interrupts working shards. The pause doubles if the member fails again soon after its end.
+// pauseMember stops the moves to a member whose work has failed, so that a broken member rarely
+// interrupts working shards. The pause doubles if the next attempt after its end also fails.
 func (t *Table) pauseMember(p *pool, m *member) {
 	maxPause := maxPauseFactor * p.def.Settle
 	switch {
-	case m.pause == 0 || t.clock-m.readyAt > maxPause:
-		m.pause = p.def.Settle
+	case m.failures == 0 || t.clock-m.readyAt > maxPause:
+		m.pause, m.failures = p.def.Settle, 0
 	case t.clock >= m.readyAt:
 		m.pause = min(2*m.pause, maxPause)
 	}
+	m.failures = min(m.failures+1, brokenFailures)
 	m.readyAt, m.phase = max(m.readyAt, addSaturating(t.clock, m.pause)), settling
 	t.touch(m.hold)
 }

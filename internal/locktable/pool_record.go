@@ -69,7 +69,7 @@ func (d *poolDefinition) size() (encoded, memory int) {
 func (d *holdDetails) appendPoolDetails(b []byte) []byte {
 	if m := d.member; m != nil {
 		b = session.AppendDuration(session.AppendDuration(append(b, holdAsMember), m.readyAt), m.pause)
-		b = append(b, byte(m.phase))
+		b = append(b, byte(m.phase), m.failures)
 	}
 	if g := d.item; g != nil {
 		b = binary.AppendUvarint(append(b, holdAsItem), uint64(g.poolLen))
@@ -89,7 +89,7 @@ func (l *Loader) readPoolHold(key []byte, c session.Cursor) (*hold, error) {
 	switch rest := c; rest.Byte() {
 	case holdAsMember:
 		m = &member{readyAt: rest.Duration(), pause: rest.Duration()}
-		m.phase = memberPhase(rest.Uint(uint64(confirmed)))
+		m.phase, m.failures = memberPhase(rest.Uint(uint64(confirmed))), uint8(rest.Uint(brokenFailures))
 		c = rest
 	case holdAsItem:
 		g = &itemGrant{

@@ -392,6 +392,42 @@ func TestPausedMemberGetsNoRestartingShard(t *testing.T) {
 	}
 }
 
+func TestOccasionalFailuresDoNotPreventScaling(t *testing.T) {
+	env := startPool(t, 64, 1)
+	first := env.members[0]
+	env.join()
+	env.join()
+	for i := range 12 {
+		env.release(first.shards[i], locktypes.Failed)
+		env.run(time.Second)
+		env.release(env.owners[fmt.Sprint(i)], locktypes.Failed)
+		env.run(time.Second)
+	}
+	if len(first.shards) > 26 {
+		t.Errorf("the first member still has %d shards", len(first.shards))
+	}
+}
+
+func TestOccasionalFailuresKeepBatchesBalanced(t *testing.T) {
+	env := startPool(t, 24, 3)
+	for round := range 100 {
+		for i, m := range env.members {
+			if len(m.shards) < 6 {
+				t.Fatalf("in round %d, member %d has %d shards", round, i, len(m.shards))
+			}
+			for len(m.shards) > 0 {
+				outcome := locktypes.Succeeded
+				if i == 0 && len(m.shards) == 1+round%8 {
+					outcome = locktypes.Failed
+				}
+				env.release(m.shards[0], outcome)
+			}
+			env.run(time.Second / 3)
+		}
+		env.run(time.Second)
+	}
+}
+
 func TestQuotaStrandsNoShards(t *testing.T) {
 	for _, quota := range []locktable.Account{{Name: "a", Holds: 4}, {Name: "a", Waits: 1}} {
 		env := newPoolEnv(t)
