@@ -187,7 +187,7 @@ func (t *Table) surveyMembers(p *pool, minimum standing) (s survey) {
 				s.receiver = m
 			}
 			if m.phase == confirmed {
-				// A member starts with one move, in case its work fails at once.
+				// A member starts with one move, in case its first shard fails.
 				s.wanted += min(len(m.requests), max(shares.base-n, 1), n+1)
 			}
 		}
@@ -236,6 +236,7 @@ func (t *Table) distribute(p *pool) time.Duration {
 			return p.opensAt
 		}
 		p.vacated = max(p.vacated, 1) - 1
+		t.startTrial(p, s.receiver)
 		t.grantItemTo(s.receiver.grantable(), p, t.nextFreeItem(p), 0)
 	case p.free.len > 0 || s.donor == nil:
 		return Forever

@@ -14,6 +14,8 @@ import (
 const (
 	// startFraction divides the settle time into the wait of a pool's first member.
 	startFraction = 5
+	// trialFraction divides the settle time into the length of a member's trial; see startTrial.
+	trialFraction = 10
 	// restartDelay is the minimum time between two grants of a shard whose work ends by itself. It is
 	// multiplied by the number of consecutive failures, up to maxFailures.
 	restartDelay = time.Second
@@ -31,7 +33,7 @@ type member struct {
 	// readyAt is the cluster time at which the member's settle time or pause ends.
 	readyAt time.Duration
 	phase   memberPhase
-	// pause is the length of the latest pause, or 0; see pauseMember.
+	// pause is the length of the latest pause, or 0; see startTrial and pauseMember.
 	pause time.Duration
 	// failures is the number of consecutive failures of the member's work, up to brokenFailures.
 	failures uint8
@@ -187,6 +189,16 @@ func (t *Table) endShard(h *hold, reason EndReason, workEnd *WorkEnd) (restartAt
 		g.failures = min(failures+1, maxFailures)
 	}
 	return addSaturating(h.since, restartDelay*time.Duration(max(g.failures, 1)))
+}
+
+// startTrial briefly stops the moves to a ready member that is about to get its first shard. If that
+// shard makes it crash, the other shards keep running.
+func (t *Table) startTrial(p *pool, m *member) {
+	if m.phase == confirmed && m.pause == 0 && m.kept.len() == 0 {
+		m.pause = p.def.Settle / trialFraction
+		m.readyAt, m.phase = addSaturating(t.clock, m.pause), settling
+		t.touch(m.hold)
+	}
 }
 
 // pauseMember stops the moves to a member whose work has failed, so that a broken member rarely

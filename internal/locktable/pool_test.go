@@ -302,7 +302,7 @@ func TestJoinMovesOneShare(t *testing.T) {
 			t.Fatalf("%d shards are unowned during the moves", status.Free)
 		}
 	}
-	env.run(1)
+	env.run(1 + locktypes.DefaultSettle/10)
 	if moves := env.checkBalance(); moves != 90 {
 		t.Errorf("got %d moves, want 90", moves)
 	}
@@ -375,6 +375,16 @@ func TestCrashingReplicaGetsNoShards(t *testing.T) {
 		if running := len(healthy.shards) + len(env.members[1].shards) + len(env.members[2].shards); running != 24 {
 			t.Fatalf("after %d crashes, the healthy members run %d shards", i+1, running)
 		}
+	}
+}
+
+func TestCrashOnFirstShardCostsOneShard(t *testing.T) {
+	env := startPool(t, 24, 3)
+	m := env.join()
+	env.onEntry = func([]byte, locktable.Applied) { m.isDead = len(m.shards) > 0 }
+	env.run(time.Minute)
+	if len(m.shards) != 1 {
+		t.Errorf("the dead member has %d shards, want 1", len(m.shards))
 	}
 }
 
