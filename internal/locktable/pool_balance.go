@@ -79,7 +79,7 @@ type standing uint8
 
 const (
 	absent standing = iota // the session has ended, or a quota prevents the member from getting its share
-	broken                 // paused after consecutive failures; see pauseMember
+	broken                 // paused after consecutive failures, or silent since the end of a pause
 	joined
 	ready
 )
@@ -102,7 +102,7 @@ func (s shares) isAbove(shards int) bool {
 }
 
 // standingOf returns the standing of a member whose session is live.
-func (p *pool) standingOf(m *member) standing {
+func (t *Table) standingOf(p *pool, m *member) standing {
 	// A member with more than the average keeps its share, because only such members give up shards.
 	hasFew := func() bool { return m.kept.len() <= len(p.items)/len(p.members) }
 	switch {
@@ -112,8 +112,10 @@ func (p *pool) standingOf(m *member) standing {
 		return ready
 	case m.pause == 0:
 		return joined
-	case m.failures == brokenFailures && hasFew():
+	case (m.failures == brokenFailures || m.phase == probed) && hasFew():
 		return broken
+	case t.clock-m.hold.since < p.def.Settle:
+		return joined
 	}
 	return ready // The pause only prevents moves on the member's behalf.
 }
@@ -131,7 +133,7 @@ func (t *Table) loadsOf(p *pool) []load {
 	for _, m := range p.members {
 		l := load{member: m}
 		if t.isValid(m.hold) {
-			l.standing, l.shards = p.standingOf(m), m.kept.len()
+			l.standing, l.shards = t.standingOf(p, m), m.kept.len()
 		}
 		loads = append(loads, l)
 	}

@@ -243,7 +243,7 @@ func (t *Table) retryElsewhere(h *hold) {
 		rank := 0
 		if m.hold.token == g.member {
 			rank = 2
-		} else if p.standingOf(m) == joined {
+		} else if t.standingOf(p, m) == joined {
 			rank = 1
 		}
 		if t.isValid(m.hold) && m.grantable() != nil {

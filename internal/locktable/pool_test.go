@@ -383,8 +383,25 @@ func TestCrashOnFirstShardCostsOneShard(t *testing.T) {
 	m := env.join()
 	env.onEntry = func([]byte, locktable.Applied) { m.isDead = len(m.shards) > 0 }
 	env.run(time.Minute)
+	env.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{env.members[0].session}})
+	env.run(0)
 	if len(m.shards) != 1 {
 		t.Errorf("the dead member has %d shards, want 1", len(m.shards))
+	}
+}
+
+func TestFailureGivesNewMemberNoPriority(t *testing.T) {
+	env := newPoolEnv(t)
+	env.setCount(8)
+	failing, healthy := env.join(), env.join()
+	env.run(locktypes.DefaultSettle / 2)
+	env.release(failing.shards[0], locktypes.Failed)
+	for range len(healthy.shards) {
+		env.release(healthy.shards[0], locktypes.Succeeded)
+	}
+	env.run(time.Second)
+	if len(healthy.shards) < 4 {
+		t.Errorf("the healthy member has %d shards, want its share", len(healthy.shards))
 	}
 }
 
