@@ -14,7 +14,8 @@ import (
 //
 //   - A waiter for a single lock or a single slot. The conflicting waiters behind it have all of
 //     its dependencies too, so it adds no new ones. Only its limit can matter.
-//   - A hold without children, which can always be released.
+//   - A hold without a waiter among its descendants, which can always be released. Before version
+//     9, the search skips only the holds without children.
 //
 // A deadlock in a subgraph is also a deadlock in the whole graph. The search therefore starts with
 // a small subgraph, and expands its scope only if it finds no deadlock there.
@@ -260,8 +261,8 @@ func (s *cycleSearch) followWriter(w *waiter, l *lock, visit func(vertex)) {
 	}
 }
 
-// followHolders visits the holders of l that have children. It iterates over the holders or over
-// all parents in the table, whichever are fewer.
+// followHolders visits the holders of l that can be stuck. It iterates over the holders or over
+// the candidates in the whole table, whichever are fewer.
 func (s *cycleSearch) followHolders(l *lock, visit func(vertex)) {
 	if l.expanded == nil {
 		visit(vertex{hold: l.soleHold})
@@ -275,25 +276,56 @@ func (s *cycleSearch) followHolders(l *lock, visit func(vertex)) {
 		}
 		return
 	}
-	holders, parents := l.expanded.holders.len(), len(s.t.holds.children)
-	if !s.spend(min(holders, parents)) {
-		return
+	candidates := s.parents
+	if s.t.findsHoldsByToken() {
+		candidates = s.blockedHolds
 	}
-	if holders <= parents {
+	holders := l.expanded.holders.len()
+	if tokens, ok := candidates(holders); ok {
+		for _, token := range tokens {
+			if h := l.holder(token); h != nil {
+				visit(vertex{hold: h})
+			}
+		}
+	} else if s.spend(holders) {
 		for h := range l.expanded.holders.all {
 			visit(vertex{hold: h})
 		}
-		return
 	}
-	tokens := slices.Sorted(maps.Keys(s.t.holds.children))
-	if parent := s.request.extras().parent; s.t.holds.children[parent] == nil {
+}
+
+// parents returns the tokens of the holds that have children or are the parent of the request. It
+// returns false unless fewer than limit holds have children.
+func (s *cycleSearch) parents(limit int) ([]uint64, bool) {
+	children := s.t.holds.children
+	if len(children) >= limit || !s.spend(len(children)) {
+		return nil, false
+	}
+	tokens := slices.Sorted(maps.Keys(children))
+	if parent := s.request.extras().parent; children[parent] == nil {
 		tokens = append(tokens, parent)
 	}
-	for _, token := range tokens {
-		if h := l.holder(token); h != nil {
-			visit(vertex{hold: h})
+	return tokens, true
+}
+
+// blockedHolds returns the tokens of the ancestors of all waiters and of the request, in ascending
+// order. It returns false if it would have to examine more than limit holds.
+func (s *cycleSearch) blockedHolds(limit int) ([]uint64, bool) {
+	waiting := s.t.holds.waitingChildren
+	if len(waiting) >= limit || s.exhausted {
+		return nil, false
+	}
+	blocked := map[uint64]bool{}
+	for _, token := range append(slices.Sorted(maps.Keys(waiting)), s.request.extras().parent) {
+		for token != 0 && !blocked[token] {
+			if len(blocked) == limit || !s.spend(1) {
+				return nil, false
+			}
+			blocked[token] = true
+			token = s.t.holds.parentOf(token)
 		}
 	}
+	return slices.Sorted(maps.Keys(blocked)), true
 }
 
 // indexedWaiters iterates over the waiterIndex lists of the queue that are in scope.

@@ -87,7 +87,7 @@ func (s *cycleSearch) markWaiters(set *stuckSet, holds []*hold, waiters []*waite
 }
 
 // willGetSlots reports whether the request is for semaphores that have enough slots for it and for
-// each waiter, even if no holder with children is ever released. This spares the search the
+// each waiter, even if no holder that can be stuck is ever released. This spares the search the
 // children of those holders, which can be many.
 func (s *cycleSearch) willGetSlots() bool {
 	r := s.request

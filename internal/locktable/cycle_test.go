@@ -149,3 +149,23 @@ func TestDeadlockSearchStopsAtItsBudget(t *testing.T) {
 		t.Errorf("the search took %d steps, too few to reach its budget", steps)
 	}
 }
+
+// TestDeadlockSearchSkipsHoldersThatDoNotWait closes a cycle through the last of many readers. Each
+// reader has a nested hold, but only the last one waits.
+func TestDeadlockSearchSkipsHoldersThatDoNotWait(t *testing.T) {
+	steps := func(readers int) int {
+		fx := newFixture(t)
+		outer := fx.acquireInNewSession(exclusiveOn("outer"), locktable.Granted)
+		var nested locktable.Reply
+		for i := range readers {
+			reader := fx.acquireInNewSession(sharedOn("catalog"), locktable.Granted)
+			nested = fx.acquireInNewSession(childOf(reader, exclusiveOn(fmt.Sprint("item/", i))), locktable.Granted)
+		}
+		fx.acquireInNewSession(childOf(nested, exclusiveOn("outer")), locktable.Queued)
+		fx.acquireInNewSession(childOf(outer, exclusiveOn("catalog")), locktable.Deadlock)
+		return fx.table.Cost().Steps
+	}
+	if few, many := steps(10), steps(1000); few != many {
+		t.Errorf("%d steps with 10 readers and %d with 1000, want the same", few, many)
+	}
+}

@@ -7,10 +7,12 @@ type holdIndex struct {
 	ofSessions orderedList[hold] // the holds of all sessions, by token
 	broken     map[uint64]*hold  // session holds that await an EndBroken, by token
 	// takeovers maps the token of a lease that was taken over to the lease that replaced it.
-	takeovers   map[uint64]*hold
-	leaseIDs    leaseIDs
-	children    childIndex
-	keysByOwner map[keyOwner]int
+	takeovers map[uint64]*hold
+	leaseIDs  leaseIDs
+	children  childIndex
+	// waitingChildren maps the token of a hold to the number of waiters among its children.
+	waitingChildren map[uint64]int
+	keysByOwner     map[keyOwner]int
 }
 
 // keyOwner identifies one client of a gateway.
@@ -18,10 +20,11 @@ type keyOwner struct{ session, owner uint64 }
 
 func newHoldIndex() holdIndex {
 	return holdIndex{
-		takeovers:   make(map[uint64]*hold),
-		leaseIDs:    make(leaseIDs),
-		children:    make(childIndex),
-		keysByOwner: make(map[keyOwner]int),
+		takeovers:       make(map[uint64]*hold),
+		leaseIDs:        make(leaseIDs),
+		children:        make(childIndex),
+		waitingChildren: make(map[uint64]int),
+		keysByOwner:     make(map[keyOwner]int),
 	}
 }
 
@@ -57,6 +60,35 @@ func (x *holdIndex) unlink(h *hold) {
 	}
 	h.prev, h.next = nil, nil
 	held.holds--
+}
+
+// addWaiter adds a waiter to the children of its parent, if it has one.
+func (x *holdIndex) addWaiter(w *waiter) {
+	if parent := w.extras().parent; parent != 0 {
+		x.children.add(parent, vertex{waiter: w})
+		x.waitingChildren[parent]++
+	}
+}
+
+// removeWaiter undoes addWaiter.
+func (x *holdIndex) removeWaiter(w *waiter) {
+	parent := w.extras().parent
+	if parent == 0 {
+		return
+	}
+	x.children.remove(parent, vertex{waiter: w})
+	x.waitingChildren[parent]--
+	if x.waitingChildren[parent] == 0 {
+		delete(x.waitingChildren, parent)
+	}
+}
+
+// parentOf returns the token of the parent of a session's hold, or 0 if there is none.
+func (x *holdIndex) parentOf(token uint64) uint64 {
+	if h := x.ofSessions.get(token); h != nil {
+		return h.details().parent
+	}
+	return 0
 }
 
 // indexBroken adds a broken session hold to x.broken, so that the leader can find it and

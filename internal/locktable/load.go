@@ -571,7 +571,7 @@ func (l *Loader) attachWaiter(loaded loadedWaiter) error {
 	}
 	l.table.sessions.addQueued(w, 1)
 	l.table.addSessionUsage(w.session, 0, 1)
-	l.table.holds.children.add(w.extras().parent, vertex{waiter: w})
+	l.table.holds.addWaiter(w)
 	l.table.setWaiterDeadline(w)
 	return nil
 }

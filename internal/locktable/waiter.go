@@ -38,7 +38,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, claim *claim, locks []*loc
 		}
 	}
 	r.Ahead = t.waitersAhead(w)
-	t.holds.children.add(a.Parent, vertex{waiter: w})
+	t.holds.addWaiter(w)
 	c.Held.linkWaiter(w)
 	t.sessions.addQueued(w, 1)
 	t.addSessionUsage(c, 0, 1)
@@ -91,7 +91,7 @@ func (t *Table) removeFromQueues(w *waiter) {
 	t.cancelDeadline(&w.deadline)
 	t.sessions.addQueued(w, -1)
 	t.addSessionUsage(w.session, 0, -1)
-	t.holds.children.remove(w.extras().parent, vertex{waiter: w})
+	t.holds.removeWaiter(w)
 	for _, l := range w.locks {
 		l.expanded.dequeue(w)
 	}
