@@ -28,17 +28,24 @@ var errNoCluster = errors.New("guard: Gate.Valid is nil: use guard.Gate{Valid: c
 // or if another process has served the next holder. It also rejects tokens below the highest floor
 // that it has seen, called the fence. The fence covers a response that arrives late.
 //
-// A Gate is safe for concurrent use.
+// A Gate is safe for concurrent use. Concurrent requests for a resource share a query, as with
+// [Holders].
 type Gate struct {
 	// Valid returns the subset of tokens that currently hold the lock. It is required, and is
 	// typically the ValidTokens method of a client.Client.
 	Valid func(ctx context.Context, lock string, tokens []uint64) ([]uint64, error)
 
+	verifier verifier
+
 	mu     sync.Mutex
 	floors map[string]uint64
-	// busy has a channel for each resource that a call to Do is using. The channel is closed when
-	// that call returns.
-	busy map[string]chan struct{}
+	busy   map[string]*turn // the resources that calls to Do use or wait for
+}
+
+// A turn serializes the calls to Do for one resource.
+type turn struct {
+	taken   chan struct{} // semaphore with one slot
+	callers int
 }
 
 // Admit checks whether a request with the given token may access resource, and raises the
@@ -54,8 +61,7 @@ func (g *Gate) Admit(ctx context.Context, resource string, floor, token uint64) 
 	if g.Valid == nil {
 		return errNoCluster
 	}
-	lock := Holders{Lock: resource, Valid: g.Valid}
-	if err := lock.Admit(ctx, token); err != nil {
+	if err := g.verifier.verify(ctx, g.Valid, resource, token); err != nil {
 		return err
 	}
 	g.mu.Lock()
@@ -77,41 +83,37 @@ func (g *Gate) Admit(ctx context.Context, resource string, floor, token uint64) 
 // are serialized, so a slow write by the previous holder cannot complete after the next holder has
 // read. Do returns an error if ctx is canceled while it waits for another call.
 func (g *Gate) Do(ctx context.Context, resource string, floor, token uint64, fn func() error) error {
-	done := make(chan struct{})
-	for other := g.tryAcquire(resource, done); other != nil; other = g.tryAcquire(resource, done) {
-		select {
-		case <-other:
-		case <-ctx.Done():
-			return fmt.Errorf("guard: wait for %q: %w", resource, context.Cause(ctx))
-		}
+	t := g.addCallers(resource, 1)
+	defer g.addCallers(resource, -1)
+	select {
+	case t.taken <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("guard: wait for %q: %w", resource, context.Cause(ctx))
 	}
-	defer close(done)
-	defer g.release(resource)
+	defer func() { <-t.taken }()
 	if err := g.Admit(ctx, resource, floor, token); err != nil {
 		return err
 	}
 	return fn()
 }
 
-// tryAcquire marks resource as busy and returns nil. If it is already busy, tryAcquire returns the
-// channel of the call that is using it.
-func (g *Gate) tryAcquire(resource string, done chan struct{}) <-chan struct{} {
+// addCallers changes the number of calls to Do for resource, and returns their turn.
+func (g *Gate) addCallers(resource string, delta int) *turn {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if other := g.busy[resource]; other != nil {
-		return other
+	t := g.busy[resource]
+	if t == nil {
+		if g.busy == nil {
+			g.busy = make(map[string]*turn)
+		}
+		t = &turn{taken: make(chan struct{}, 1)}
+		g.busy[resource] = t
 	}
-	if g.busy == nil {
-		g.busy = make(map[string]chan struct{})
+	t.callers += delta
+	if t.callers == 0 {
+		delete(g.busy, resource)
 	}
-	g.busy[resource] = done
-	return nil
-}
-
-func (g *Gate) release(resource string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delete(g.busy, resource)
+	return t
 }
 
 // Forget discards the fence of a resource.
