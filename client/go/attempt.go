@@ -161,11 +161,9 @@ func (d *driver) resolveFailure(request attempt, code clientcore.Code, e *Error)
 
 // markQueued records that the request whose wait m ends was queued, in case m has overtaken the
 // response that reports this. The lease is then renewed, which subscribes to its revocation.
-func (sc *sessionConn) markQueued(m *wire.WaitOver) {
-	for _, request := range sc.pending {
-		if request.call != nil && request.ref == m.Session && request.seq == m.Seq {
-			request.call.wasQueued = true
-		}
+func (d *driver) markQueued(m *wire.WaitOver) {
+	if call, ok := d.core.PendingBody(m.Session, m.Seq).(*pendingCall); ok {
+		call.wasQueued = true
 	}
 }
 

@@ -1,9 +1,9 @@
 package client
 
 import (
-	"container/list"
 	"context"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/lockd/lockd/client/go/internal/work"
@@ -36,44 +36,48 @@ func (req *acquireRequest) size() int { return max(req.slotCount, 1) }
 // runningBlocks indexes the locks whose functions are running. A request inspects its stack, which
 // is slow, only if the index shows that such a function could block it. The zero value is empty.
 type runningBlocks struct {
-	mu     sync.Mutex // guards byName and its values
-	byName map[string]*namedBlocks
+	mu        sync.Mutex        // guards the fields below
+	byName    map[string]demand // a limit may stem from a function that has returned
+	byAddress map[uintptr]block // by the address of Lock.work
 }
 
-type namedBlocks struct {
-	locks  list.List // of *Lock
-	demand demand    // the limit may stem from a function that has returned
+// A block is a lock with the number of its running functions.
+type block struct {
+	lock    *Lock
+	running int
 }
 
 // call runs fn, the function of l, on the calling goroutine.
 func (b *runningBlocks) call(ctx context.Context, l *Lock, fn func(context.Context) error) error {
-	defer b.remove(l, b.add(l))
+	b.add(l)
+	defer b.remove(l)
 	return l.work.Call(ctx, fn)
 }
 
-func (b *runningBlocks) add(l *Lock) *list.Element {
+func (b *runningBlocks) add(l *Lock) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	blocks := b.byName[l.Name()]
-	if blocks == nil {
-		if b.byName == nil {
-			b.byName = make(map[string]*namedBlocks)
-		}
-		blocks = new(namedBlocks)
-		b.byName[l.Name()] = blocks
+	if b.byName == nil {
+		b.byName, b.byAddress = make(map[string]demand), make(map[uintptr]block)
 	}
-	blocks.demand = blocks.demand.with(l.req)
-	return blocks.locks.PushBack(l)
+	b.byName[l.Name()] = b.byName[l.Name()].with(l.req)
+	address := l.work.Address()
+	b.byAddress[address] = block{lock: l, running: b.byAddress[address].running + 1}
 }
 
-func (b *runningBlocks) remove(l *Lock, element *list.Element) {
+func (b *runningBlocks) remove(l *Lock) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	blocks := b.byName[l.Name()]
-	blocks.locks.Remove(element)
-	blocks.demand.used -= l.req.size()
-	if blocks.locks.Len() == 0 {
+	if d := b.byName[l.Name()]; d.used > l.req.size() {
+		b.byName[l.Name()] = demand{used: d.used - l.req.size(), limit: d.limit}
+	} else {
 		delete(b.byName, l.Name())
+	}
+	address := l.work.Address()
+	if running := b.byAddress[address].running; running > 1 {
+		b.byAddress[address] = block{lock: l, running: running - 1}
+	} else {
+		delete(b.byAddress, address)
 	}
 }
 
@@ -83,14 +87,15 @@ func (b *runningBlocks) mayEnclose(req *acquireRequest) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, name := range req.msg.Names {
-		if blocks := b.byName[name]; blocks != nil && (req.msg.Reentrant || !blocks.demand.with(req).fits()) {
+		if d, ok := b.byName[name]; ok && (req.msg.Reentrant || !d.with(req).fits()) {
 			return true
 		}
 	}
 	return false
 }
 
-// enclosing returns the locks with one of the names whose functions the calling goroutine runs.
+// enclosing returns the locks with one of the names whose functions the calling goroutine runs,
+// innermost first.
 func (b *runningBlocks) enclosing(names []string) (locks []*Lock) {
 	stack := work.CurrentStack()
 	if stack == nil {
@@ -98,13 +103,9 @@ func (b *runningBlocks) enclosing(names []string) (locks []*Lock) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, name := range names {
-		if blocks := b.byName[name]; blocks != nil {
-			for e := blocks.locks.Back(); e != nil; e = e.Prev() {
-				if l, _ := e.Value.(*Lock); stack.IsInside(&l.work) {
-					locks = append(locks, l)
-				}
-			}
+	for _, address := range stack {
+		if l := b.byAddress[address].lock; l != nil && slices.Contains(names, l.Name()) {
+			locks = append(locks, l)
 		}
 	}
 	return locks

@@ -77,27 +77,21 @@ func (l *Lock) HandOver(ctx context.Context, to Waiter, timeout time.Duration) e
 // handleNominated runs the Prepare callback of the nominated request and then reports to the holder
 // that the request is ready.
 func (d *driver) handleNominated(m *wire.Nominated) {
-	for _, call := range d.calls {
-		if call.seq != m.Seq || call.acquire == nil || call.instance != d.instance ||
-			publicID(m.Session) != d.instance.id {
-			continue
-		}
-		if m.Index <= call.nominationIndex {
-			return // duplicate from the other connection
-		}
-		call.nominationIndex = m.Index
-		d.c.spawn(func(ctx context.Context) {
-			if f := call.acquire.hooks.orDefault().prepare; f != nil {
-				ctx, cancel := context.WithCancel(ctx)
-				defer cancel()
-				stop := context.AfterFunc(call.acquire.callerCtx, cancel)
-				defer stop()
-				f(ctx)
-			}
-			d.s.sendReady(ctx, call.name, m.Seq)
-		})
+	call, ok := d.core.PendingBody(m.Session, m.Seq).(*pendingCall)
+	if !ok || call.acquire == nil || m.Index <= call.nominationIndex { // both connections can deliver m
 		return
 	}
+	call.nominationIndex = m.Index
+	d.c.spawn(func(ctx context.Context) {
+		if f := call.acquire.hooks.orDefault().prepare; f != nil {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			stop := context.AfterFunc(call.acquire.callerCtx, cancel)
+			defer stop()
+			f(ctx)
+		}
+		d.s.sendReady(ctx, call.name, m.Seq)
+	})
 }
 
 // sendReady reports that a nominated request is ready. Errors are ignored because the holder's wait

@@ -81,7 +81,7 @@ func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 		}
 	case *wire.WaitOver:
 		if isLease := m.Outcome.Deadline != 0; isLease {
-			sc.markQueued(m)
+			d.markQueued(m)
 		}
 		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
 		return clientcore.Response{

@@ -28,28 +28,22 @@ type call struct {
 	entry     *pacing.Entry[*call] // set while an acquire is in the backlog
 
 	// The remaining fields apply to the current session only.
-	conn       ConnID  // connection last used, or noConn if it has closed
-	isInFlight bool    // the call is in callTable.inFlight
-	abandoned  bool    // the caller has abandoned the call
-	awaited    connSet // connections on which an attempt awaits its response
-	tries      uint32
-	seq        uint64
-	retryAt    time.Duration
-	token      uint64        // fencing token, once held
-	broken     *pendingBreak // nil unless the hold is being broken
+	conn         ConnID  // connection last used, or noConn if it has closed
+	isInFlight   bool    // the call is in callTable.inFlight
+	abandoned    bool    // the caller has abandoned the call
+	isOverdue    bool    // the grace period of a break has ended the hold
+	awaited      connSet // connections on which an attempt awaits its response
+	tries        uint32
+	seq          uint64
+	retryAt      time.Duration
+	token        uint64 // fencing token, once held
+	earlierEntry *call  // for a held call, the previous call that holds the same token, or nil
 	// seenAcquires is the request's Seen list: the sequence numbers of the earlier acquires whose
 	// outcome it acknowledges.
 	seenAcquires []uint64
 
 	target *call // for a cancellation, the call to cancel
 	cancel *call // the cancellation that was sent for this call
-}
-
-// pendingBreak is the state of a hold that an operator is breaking.
-type pendingBreak struct {
-	deadline time.Duration // when the hold ends
-	hasEnded bool          // deadline has passed
-	body     any           // body of the revocation, passed to the caller
 }
 
 func (c *call) isAcquire() bool { return c.op.Kind == OpAcquire || c.op.Kind == OpTry }
@@ -131,6 +125,15 @@ func (c *Core) Abandon(now time.Duration, id CallID) error {
 	return nil
 }
 
+// PendingBody returns the Op.Body of the request with the given sequence number in a session. It
+// returns nil unless the request awaits its outcome.
+func (c *Core) PendingBody(ref Ref, seq uint64) any {
+	if pending := c.calls.bySeq[seq]; pending != nil && ref == c.ref {
+		return pending.op.Body
+	}
+	return nil
+}
+
 // finish completes a call that holds no lock.
 func (t *callTable) finish(core *Core, c *call, code Code, body any) {
 	t.drop(c)
@@ -144,18 +147,21 @@ func (t *callTable) drop(c *call) {
 	if r := t.revocations[c.heldToken()]; r != nil {
 		r.matched, r.lastCall = true, t.lastID // any earlier call may have re-entered the hold
 	}
-	t.setState(c, finished)
-	delete(t.byID, c.id)
-	if c.seq != 0 {
+	switch {
+	case c.state == held:
+		t.removeHold(c)
+	case c.seq != 0:
 		delete(t.bySeq, c.seq)
 	}
+	t.setState(c, finished)
+	delete(t.byID, c.id)
 }
 
 // handleResponse processes the response to a request of the current session.
 func (t *callTable) handleResponse(core *Core, conn ConnID, resp Response) {
 	c := t.bySeq[resp.Seq]
 	if c == nil {
-		return
+		return // a duplicate response
 	}
 	c.awaited.remove(conn)
 	if c.state == sent && c.isAcquire() && resp.Code != Retry {
@@ -217,7 +223,7 @@ func (t *callTable) releaseAbandoned(core *Core, c *call) {
 // process the cancellation. In all other cases the grant must be acknowledged, because an unsent
 // cancellation may be waiting for space in a full request window.
 func (t *callTable) handleGrant(core *Core, c *call, resp Response) {
-	if c.state == held || c.cancel != nil {
+	if c.cancel != nil {
 		return
 	}
 	t.resolve(c)
@@ -227,8 +233,7 @@ func (t *callTable) handleGrant(core *Core, c *call, resp Response) {
 		core.emit(Acquired{Call: c.id, Token: resp.Token, Body: resp.Body})
 		return
 	}
-	t.setState(c, held)
-	c.token = resp.Token
+	t.addHold(c, resp.Token)
 	if c.abandoned {
 		t.releaseAbandoned(core, c)
 		return
@@ -243,9 +248,6 @@ func (t *callTable) handleGrant(core *Core, c *call, resp Response) {
 
 // handleFinalResponse processes a response that completes a call without granting a lock.
 func (t *callTable) handleFinalResponse(core *Core, c *call, resp Response) {
-	if c.state == held {
-		return // a duplicate response from before the grant
-	}
 	// The request may not have reached the log, so a later request must repeat its Seen list.
 	if resp.Code == Rejected {
 		t.seenAcquires = append(t.seenAcquires, c.seenAcquires...)

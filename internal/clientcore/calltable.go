@@ -16,7 +16,8 @@ const maxSeen = 64
 //
 //   - acked <= lastSeq <= acked + Window.
 //   - Every number up to acked is resolved, and acked+1 is unresolved or not yet assigned.
-//   - bySeq holds the calls of the current session that are sent, queued or held.
+//   - bySeq holds the calls of the current session that are sent or queued, and byToken the held
+//     calls.
 //   - Every call in state sent appears exactly once in inFlight.
 type callTable struct {
 	lastID CallID
@@ -37,7 +38,8 @@ type callTable struct {
 
 	// The remaining fields apply to the current session only.
 	bySeq        map[uint64]*call
-	lastSeq      uint64 // last sequence number assigned
+	byToken      map[uint64]*call // the latest entry of each hold; see call.earlierEntry
+	lastSeq      uint64           // last sequence number assigned
 	acked        uint64
 	resolved     map[uint64]struct{} // resolved sequence numbers above acked
 	seenAcquires []uint64            // finished acquires not yet listed in a request's Seen field
@@ -47,15 +49,15 @@ type callTable struct {
 	retryAt        time.Duration // no retry is due before this time
 	hasRetry       bool
 	detached       []*call                // queued acquires that failOver has not resent yet
-	brokenHolds    []*call                // holds that have a break deadline
+	breaks         []pendingBreak         // sorted by deadline; after a step, the first applies to a valid hold
 	revocations    map[uint64]*revocation // by token
 	pruneThreshold int                    // number of revocations that triggers the next prune
 }
 
 func newCallTable() callTable {
 	return callTable{
-		byID: map[CallID]*call{}, bySeq: map[uint64]*call{}, resolved: map[uint64]struct{}{},
-		revocations: map[uint64]*revocation{},
+		byID: map[CallID]*call{}, bySeq: map[uint64]*call{}, byToken: map[uint64]*call{},
+		resolved: map[uint64]struct{}{}, revocations: map[uint64]*revocation{},
 	}
 }
 
@@ -248,7 +250,7 @@ func (t *callTable) markSeen(c *call) {
 	}
 }
 
-// inOrder returns the calls of the current session, sorted by sequence number.
+// inOrder returns the sent and queued calls, sorted by sequence number.
 func (t *callTable) inOrder() []*call {
 	seqs := slices.Sorted(maps.Keys(t.bySeq))
 	calls := make([]*call, len(seqs))
@@ -258,35 +260,24 @@ func (t *callTable) inOrder() []*call {
 	return calls
 }
 
-// holds returns the IDs of the calls that hold a lock.
-func (t *callTable) holds() []CallID {
-	var ids []CallID
-	for _, c := range t.inOrder() {
-		if c.state == held {
-			ids = append(ids, c.id)
-		}
-	}
-	return ids
-}
-
 // reset clears the table after the session is lost. Waiting acquires move to the head of the
 // backlog, in order, and are retried in the next session. Unsent calls stay in the backlog. All
 // other calls finish with SessionLost. That includes an acquire whose grant would outlive the
 // session, because it may already have been granted.
 func (t *callTable) reset(core *Core) {
+	for _, id := range t.holds() {
+		t.drop(t.byID[id])
+	}
 	var next []*call
 	for _, c := range t.inOrder() {
-		switch {
-		case c.state == held:
-			t.drop(c)
-		case c.op.Kind == OpAcquire && !c.abandoned && !c.op.Lease && !c.op.Retained:
-			delete(t.bySeq, c.seq)
-			t.setState(c, unsent)
-			c.seq, c.isInFlight = 0, false
-			next = append(next, c)
-		default:
+		if c.op.Kind != OpAcquire || c.abandoned || c.op.Lease || c.op.Retained {
 			t.finish(core, c, SessionLost, nil)
+			continue
 		}
+		delete(t.bySeq, c.seq)
+		t.setState(c, unsent)
+		c.seq, c.isInFlight = 0, false
+		next = append(next, c)
 	}
 	for t.backlog.Len() > 0 {
 		next = append(next, t.backlog.PopOldest())
@@ -307,7 +298,7 @@ func (t *callTable) reset(core *Core) {
 	t.inFlight = nil
 	t.detached = nil
 	t.hasRetry = false
-	t.brokenHolds = nil
+	t.breaks = nil
 	t.pruneThreshold = 0
 	clear(t.revocations)
 	clear(t.resolved)

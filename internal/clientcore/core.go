@@ -222,8 +222,8 @@ func (c *Core) Deadline() (time.Duration, bool) {
 		if !c.inJeopardy {
 			consider(c.validity.jeopardyAt())
 		}
-		for _, hold := range c.calls.brokenHolds {
-			consider(hold.broken.deadline)
+		if len(c.calls.breaks) > 0 {
+			consider(c.calls.breaks[0].deadline)
 		}
 		if c.calls.hasRetry && c.conns.anyUp() {
 			consider(c.calls.retryAt)

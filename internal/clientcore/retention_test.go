@@ -144,3 +144,70 @@ func TestCompletedCallsAreNotRetained(t *testing.T) {
 		t.Errorf("retried requests %v, want only %d", retried, unanswered)
 	}
 }
+
+// TestEventsDoNotVisitUnrelatedHolds counts allocations, which a sorted copy of the holds needs.
+func TestEventsDoNotVisitUnrelatedHolds(t *testing.T) {
+	allocations := func(holds uint64) float64 {
+		f := newRevocationFixture(t)
+		for token := range holds {
+			f.respond(f.request(OpTry), Granted, token+1)
+		}
+		token := holds
+		return testing.AllocsPerRun(1, func() {
+			for range 4 * minPruneThreshold {
+				token++
+				f.respond(f.request(OpTry), Granted, token)
+				f.revoke(token, false)
+				f.Disconnected(0, 0)
+				f.Connected(0, 0)
+				f.Output()
+			}
+		})
+	}
+	if few, many := allocations(0), allocations(2000); many > few*1.1 {
+		t.Errorf("got %v allocations with 2000 other holds, and %v with none", many, few)
+	}
+}
+
+func TestBreaksEndInTheOrderOfTheirDeadlines(t *testing.T) {
+	f := newRevocationFixture(t)
+	graces := []time.Duration{300, 100, 400, 200}
+	for i, grace := range graces {
+		f.respond(f.request(OpTry), Granted, uint64(i+1))
+		f.Receive(0, 0, Revoked{Ref: f.ref, Token: uint64(i + 1), Pending: true, Grace: grace})
+	}
+	f.Receive(0, 0, Revoked{Ref: f.ref, Token: 3, Pending: true, Grace: 50})
+	var ended []uint64
+	for _, want := range []time.Duration{50, 100, 200, 300} {
+		if at, _ := f.Deadline(); at != want {
+			t.Fatalf("Deadline() = %v, want %v", at, want)
+		}
+		f.Wake(want)
+	}
+	f.Wake(400)
+	for _, e := range f.Output() {
+		if e, ok := e.(Ended); ok {
+			ended = append(ended, e.Token)
+		}
+	}
+	if want := []uint64{3, 2, 4, 1}; !slices.Equal(ended, want) {
+		t.Errorf("holds ended in the order %v, want %v", ended, want)
+	}
+}
+
+func TestRevocationEndsEveryRemainingEntry(t *testing.T) {
+	for released := range CallID(3) {
+		f := newRevocationFixture(t)
+		for range 3 {
+			f.respond(f.request(OpTry), Granted, 1)
+		}
+		if _, err := f.Release(0, released+1); err != nil {
+			t.Fatal(err)
+		}
+		f.revoke(1, false)
+		if n := f.revokedGrants(); n != 2 || len(f.calls.byToken) != 0 {
+			t.Errorf("after the release of entry %d: %d entries ended and %d holds remain, want 2 and 0",
+				released, n, len(f.calls.byToken))
+		}
+	}
+}

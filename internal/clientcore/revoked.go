@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sort"
 	"time"
 )
 
@@ -28,6 +29,13 @@ type revocation struct {
 	matched  bool          // the token was granted to a call, so only a re-entry can receive it again
 }
 
+// A pendingBreak ends the hold of a call at a deadline, unless the hold has ended before.
+type pendingBreak struct {
+	hold     *call
+	deadline time.Duration
+	body     any // body of the revocation, passed to the caller
+}
+
 // handleRevoked processes a revocation. Nodes resend it on each new connection and when a pending
 // break takes effect.
 func (t *callTable) handleRevoked(core *Core, m Revoked) {
@@ -44,12 +52,12 @@ func (t *callTable) handleRevoked(core *Core, m Revoked) {
 		return
 	}
 	r.Revoked, r.until = m, until
-	for _, c := range t.inOrder() {
-		if c.token == m.Token {
-			t.revoke(core, c, r)
-		}
+	for _, c := range t.entries(m.Token) {
+		t.revoke(core, c, r)
 	}
-	if len(t.revocations) > max(t.pruneThreshold, minPruneThreshold) && t.prune() > maxUnmatched+t.numSent+t.numQueued {
+	// Pruning visits every call, so it waits for as many revocations.
+	isDue := len(t.revocations) > max(t.pruneThreshold, len(t.byID), minPruneThreshold)
+	if isDue && t.prune() > maxUnmatched+t.numSent+t.numQueued {
 		core.loseSession(LossRevocations)
 	}
 }
@@ -86,34 +94,32 @@ func (t *callTable) prune() (unmatched int) {
 // heldToken returns the token that the call holds or is releasing, or 0.
 func (c *call) heldToken() uint64 { return max(c.token, c.op.Token) }
 
-// revoke ends the hold of a call, or reports when it will end. Each level of a re-entered hold is
-// a separate call.
+// revoke ends the hold of a held call, or reports when it will end.
 func (t *callTable) revoke(core *Core, c *call, r *revocation) {
 	r.matched = true
-	switch {
-	case c.state != held:
-	case !r.Pending:
+	if !r.Pending {
 		t.drop(c)
 		// Emit Ended even if endBroken already did so when the grace period expired. This second
 		// effect reports that the hold no longer needs a release.
 		core.emit(Ended{Call: c.id, Token: c.token, Body: r.Body})
-	default:
-		if c.broken == nil {
-			c.broken = new(pendingBreak)
-			t.brokenHolds = append(t.brokenHolds, c)
-		}
-		c.broken.deadline, c.broken.body = r.until, r.Body
-		core.emit(Breaking{Call: c.id, Token: c.token, Until: r.until - core.suspendOffset, Body: r.Body})
+		return
 	}
+	i := sort.Search(len(t.breaks), func(i int) bool { return t.breaks[i].deadline > r.until })
+	t.breaks = slices.Insert(t.breaks, i, pendingBreak{hold: c, deadline: r.until, body: r.Body})
+	core.emit(Breaking{Call: c.id, Token: c.token, Until: r.until - core.suspendOffset, Body: r.Body})
 }
 
 // endBroken ends the holds whose grace period has expired. They can still be released.
 func (t *callTable) endBroken(core *Core) {
-	t.brokenHolds = slices.DeleteFunc(t.brokenHolds, func(c *call) bool {
-		if c.state == held && core.now >= c.broken.deadline {
-			c.broken.hasEnded = true
-			core.emit(Ended{Call: c.id, Token: c.token, NeedsRelease: true, Body: c.broken.body})
+	for len(t.breaks) > 0 {
+		b := t.breaks[0]
+		if c := b.hold; c.state == held && !c.isOverdue {
+			if core.now < b.deadline {
+				return
+			}
+			c.isOverdue = true
+			core.emit(Ended{Call: c.id, Token: c.token, NeedsRelease: true, Body: b.body})
 		}
-		return c.state != held || c.broken.hasEnded
-	})
+		t.breaks[0], t.breaks = pendingBreak{}, t.breaks[1:]
+	}
 }

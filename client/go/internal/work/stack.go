@@ -27,7 +27,7 @@ const (
 	maxTracedFrames = 100
 )
 
-// A Stack lists the addresses of the counters in whose Call a goroutine is.
+// A Stack lists the addresses of the counters in whose Call a goroutine is, innermost first.
 type Stack []uintptr
 
 // CurrentStack returns the stack of the calling goroutine, or nil if it is not inside any Call. It
@@ -50,4 +50,7 @@ func CurrentStack() (s Stack) {
 }
 
 // IsInside reports whether the goroutine was inside c.Call.
-func (s Stack) IsInside(c *Counter) bool { return slices.Contains(s, reflect.ValueOf(c).Pointer()) }
+func (s Stack) IsInside(c *Counter) bool { return slices.Contains(s, c.Address()) }
+
+// Address returns the value that represents c in a [Stack].
+func (c *Counter) Address() uintptr { return reflect.ValueOf(c).Pointer() }
