@@ -32,8 +32,9 @@ func (c caller) String() string  { return c.host }
 type callerClient struct {
 	*client.Client
 	caller    caller
-	refs      int       // requests in flight; guarded by clientPool.mu
-	idleSince time.Time // time at which refs reached 0; guarded by clientPool.mu
+	sessions  sessionPool // for the requests that have an ID
+	refs      int         // requests in flight; guarded by clientPool.mu
+	idleSince time.Time   // time at which refs reached 0; guarded by clientPool.mu
 }
 
 // clientPool caches one client per caller. It is safe for concurrent use.
@@ -152,7 +153,7 @@ func (p *clientPool) close(ctx context.Context) {
 	p.closeGroup.Wait()
 }
 
-// shutdown closes the client and the session that it used to request leases. The leases remain
+// shutdown closes the client and the sessions that it used to request leases. The leases remain
 // valid.
 func (cc *callerClient) shutdown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

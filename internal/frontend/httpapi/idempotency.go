@@ -89,27 +89,31 @@ func (a *API) acquireIdempotent(ctx context.Context, req *request, params *acqui
 	}
 }
 
-// acquireInSession requests the lease in a new session, and closes the session even if ctx is done.
+// acquireInSession requests the lease in a session of its own. If the request may still be pending
+// afterward, it closes the session, even if ctx is done.
 func (a *API) acquireInSession(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
-	s, err := req.client.NewSession(ctx, client.SessionConfig{})
+	s, err := req.client.sessions.get(ctx, req.client.Client)
 	if err != nil {
 		return nil, err
 	}
-	g, err := a.acquireOrFind(ctx, req, params, s)
-	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
-	defer cancel()
-	_ = s.Close(closeCtx) // if this fails, the session expires
+	g, isSettled, err := a.acquireOrFind(ctx, req, params, s)
+	if isSettled {
+		req.client.sessions.put(ctx, s, req.identity)
+	} else {
+		closeSession(ctx, s)
+	}
 	return g, err
 }
 
 // acquireOrFind requests the lease in a session. While it waits, it polls for a lease that was
-// granted to a duplicate request.
+// granted to a duplicate request. If isSettled is true, the cluster has granted or refused the
+// request.
 func (a *API) acquireOrFind(
 	ctx context.Context,
 	req *request,
 	params *acquireParams,
 	s *client.Session,
-) (*grant, error) {
+) (_ *grant, isSettled bool, _ error) {
 	type result struct {
 		lease *grant
 		err   error
@@ -130,22 +134,23 @@ func (a *API) acquireOrFind(
 		select {
 		case r := <-results:
 			results <- r // put the result back for the deferred receive
+			isRefused := errors.Is(r.err, client.ErrNotAcquired)
+			isSettled = r.err == nil || (isRefused && ctx.Err() == nil)
 			// Each of these errors can occur because a duplicate request already holds the lease.
 			// For example, ErrForbidden is returned if that lease has used up the caller's quota.
-			if errors.Is(r.err, client.ErrNotAcquired) || errors.Is(r.err, client.ErrWrongKind) ||
-				errors.Is(r.err, client.ErrForbidden) {
+			if isRefused || errors.Is(r.err, client.ErrWrongKind) || errors.Is(r.err, client.ErrForbidden) {
 				if g, err := a.findLease(ctx, req, params, req.name); g != nil || err != nil {
-					return g, err
+					return g, isSettled, err
 				}
 			}
-			return r.lease, r.err
+			return r.lease, isSettled, r.err
 		case <-ticker.C:
 			pollCtx, cancel := context.WithTimeout(ctx, leasePollInterval)
 			g, err := a.findLease(pollCtx, req, params, req.name)
 			cancel()
 			// Ignore errors other than an ID mismatch. The next tick retries the lookup.
 			if g != nil || (err != nil && toProblem(err).Code == codeIDMismatch) {
-				return g, err
+				return g, false, err
 			}
 		}
 	}

@@ -236,3 +236,93 @@ func TestRejectedDuplicateBacksOff(t *testing.T) {
 		}
 	})
 }
+
+// logIndex returns the index of the last log entry.
+func (b *bubbleCluster) logIndex(t *testing.T) uint64 {
+	t.Helper()
+	e, err := b.client.Explain(t.Context(), "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return e.Lock.Index
+}
+
+func TestIDAddsNoLogEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pairs = 10
+		b := startBubbleCluster(t)
+		defer b.close(t)
+		b.mustRelease(t, b.mustAcquire(t, "n2", ``)) // opens the session
+		for _, options := range []string{``, `"wait":"30s",`, `"slots":2,"wait":"30s",`} {
+			before := b.logIndex(t)
+			for range pairs {
+				b.mustRelease(t, b.mustAcquire(t, "n2", options))
+			}
+			if got := b.logIndex(t) - before; got != 2*pairs {
+				t.Errorf("{%s}: got %d log entries for %d pairs, want two per pair", options, got, pairs)
+			}
+		}
+	})
+}
+
+// TestSpareSessionsAreClosed checks that a burst of requests leaves at most one session behind, and
+// none that counts against a quota.
+func TestSpareSessionsAreClosed(t *testing.T) {
+	for quota, want := range map[string]int{"holds: 10": 1, "sessions: 10": 0, "connections: 10": 0} {
+		rules := filepath.Join(t.TempDir(), "access.yaml")
+		err := os.WriteFile(rules, []byte("anonymous: { may: { hold: '' }, at_most: { "+quota+" } }"), 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			b := startBubbleCluster(t, testcluster.BubbleAccess(t, rules))
+			defer b.close(t)
+			if _, err := b.client.TryLease(t.Context(), "a", time.Hour); err != nil {
+				t.Fatal(err)
+			}
+			var wg sync.WaitGroup
+			for range 4 {
+				wg.Go(func() { b.mustAcquire(t, "n1", `"wait":"2s",`) })
+			}
+			wg.Wait()
+			time.Sleep(2 * time.Second)
+			got := -1 // without the holder's session
+			for _, err := range b.client.Sessions(t.Context()) {
+				if err != nil {
+					t.Fatal(err)
+				}
+				got++
+			}
+			if got != want {
+				t.Errorf("quota %s: got %d sessions of the HTTP API, want %d", quota, got, want)
+			}
+		})
+	}
+}
+
+// TestWaitEndsWhenDuplicateHasLease checks that a request leaves the queue when it returns the
+// lease of a duplicate.
+func TestWaitEndsWhenDuplicateHasLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBubbleCluster(t)
+		defer b.close(t)
+		held, err := b.client.Lock(t.Context(), "a")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(1500*time.Millisecond, func() { _ = held.Unlock(t.Context()) })
+		var leases [2]lease
+		var wg sync.WaitGroup
+		for i := range leases {
+			wg.Go(func() { leases[i] = b.mustAcquire(t, "n1", `"wait":"30s",`) })
+		}
+		wg.Wait()
+		b.mustRelease(t, leases[0])
+		if e, err := b.client.Explain(t.Context(), "a"); err != nil || e.Obstacle != client.ObstacleNone {
+			t.Errorf("after the release: got %+v, %v; want a free lock", e, err)
+		}
+		if l := b.mustAcquire(t, "n1", ``); l.Token == 0 {
+			t.Errorf("next request: got %+v, want a lease", l)
+		}
+	})
+}
