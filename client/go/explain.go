@@ -1,12 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 // An Obstacle is the reason a request cannot be granted immediately. See [Client.Explain].
@@ -107,7 +109,7 @@ func (c *Client) explain(ctx context.Context, name string, stale bool, opts []Op
 			Trace:        trace,
 			Stale:        stale,
 			Name:         name,
-			MaxEntries:   uint64(newReadOptions(nil).limit),
+			MaxEntries:   uint64(cmp.Or(impersonate.EntryLimit(ctx), newReadOptions(nil).limit)),
 			Mode:         req.msg.Mode,
 			Limit:        uint32(req.slotLimit),
 			Session:      sessionRef,

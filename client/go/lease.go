@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 // A Lease is a hold with its own TTL. Unlike a [Lock], it does not belong to a session and can
@@ -317,7 +318,7 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 // learnFloor reads the floor for a handle that was created from a reference. The response to a
 // renewal does not contain it.
 func (l *Lease) learnFloor(ctx context.Context) error {
-	if l.Floor() != 0 {
+	if l.Floor() != 0 || impersonate.OmitsFloor(ctx) {
 		return nil
 	}
 	check, err := l.c.CheckToken(ctx, l.ref.Name, l.ref.Token)
