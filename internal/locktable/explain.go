@@ -59,9 +59,15 @@ func (t *Table) LimitFor(a *Acquire) uint32 {
 	return l.lowestLimit(l.limits().union(limitSet{lowestOwn: a.Limit}))
 }
 
+// maxExplainedHolders is the number of holders up to which an explanation examines each of them.
+const maxExplainedHolders = 100
+
 // explainHolders reports whether the lock is blocked by a valid hold or only by the lock-delay of a
 // lost hold, and until when.
 func (t *Table) explainHolders(l *lock) Explanation {
+	if t.countHolders(l) > maxExplainedHolders && t.newestHolder(l) != 0 {
+		return Explanation{Obstacle: HeldByOthers}
+	}
 	result := Explanation{Obstacle: LockDelay}
 	visit := func(h *hold) {
 		if !t.blocks(h) {

@@ -64,6 +64,11 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 		add(l.soleHold, HoldEnd{})
 		return leases
 	}
+	// The index omits an exclusive lease, which is always the newest hold.
+	last := l.expanded.holders.last()
+	if last == nil || (last.mode != Exclusive && t.holds.leaseIDs[leaseKey{l, id}] == 0) {
+		return nil
+	}
 	for h := range l.expanded.holders.all {
 		add(h, l.expanded.lastEnd.HoldEnd)
 	}

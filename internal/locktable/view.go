@@ -284,6 +284,21 @@ func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 	return v, true
 }
 
+// QueuedModes iterates over the modes of the named lock's waiters, in queue order.
+func (t *Table) QueuedModes(name string) iter.Seq[Mode] {
+	return func(yield func(Mode) bool) {
+		l := t.locks.byName[name]
+		if l == nil || l.expanded == nil {
+			return
+		}
+		for w := range l.expanded.queue.all {
+			if t.isWaiting(w) && !yield(w.mode) {
+				return
+			}
+		}
+	}
+}
+
 func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 	if !t.blocks(h) {
 		return list

@@ -10,8 +10,8 @@ import (
 	"github.com/lockd/lockd/internal/replication/history"
 )
 
-// maxForecastHolders is the number of holders that Forecast examines.
-const maxForecastHolders = 100
+// maxForecastEntries is the number of holders, and of waiters, that Forecast examines.
+const maxForecastEntries = 100
 
 // Forecast estimates how long a request with the mode and slot limit in req would wait. For a
 // shared request it returns only the queue position, because shared holds overlap and the number of
@@ -19,7 +19,7 @@ const maxForecastHolders = 100
 func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (f wire.Forecast) {
 	ahead := t.Ahead(req.Name, caller)
 	f.WaitersAhead = uint64(ahead)
-	v, _ := t.Lock(req.Name, maxForecastHolders)
+	v, _ := t.Lock(req.Name, 1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	endedHolds, _ := s.log.Holds(req.Name)
@@ -38,6 +38,12 @@ func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (
 			longestWork = max(longestWork, h.StoppedAt()-h.Since)
 		}
 	}
+	if len(recentDurations) < history.MinSamples || v.Held > maxForecastEntries {
+		return f
+	}
+	if v.Held > len(v.Holders) {
+		v, _ = t.Lock(req.Name, v.Held)
+	}
 	for _, h := range v.Holders {
 		if h.Mode != req.Mode || h.Ended != locktable.NotEnded {
 			return f
@@ -51,12 +57,17 @@ func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (
 			holdAges = append(holdAges, age)
 		}
 	}
-	for _, w := range v.Waiters[:min(len(v.Waiters), ahead)] {
-		if w.Mode != req.Mode {
+	remaining := min(ahead, maxForecastEntries)
+	for mode := range t.QueuedModes(req.Name) {
+		if remaining == 0 {
+			break
+		}
+		if mode != req.Mode {
 			return f
 		}
+		remaining--
 	}
-	if slots := max(int(v.Limit), 1); len(recentDurations) >= history.MinSamples && len(holdAges) == slots {
+	if slots := max(int(v.Limit), 1); len(holdAges) == slots {
 		f.Wait, _ = history.EstimateWait(recentDurations, holdAges, slots, ahead)
 		f.Samples = uint64(len(recentDurations))
 	}
