@@ -18,6 +18,8 @@ type Lock struct {
 	Age     int64    `json:"age_ms"`
 	Holders []Holder `json:"holders"`
 	Waiters []Waiter `json:"waiters"`
+	// Truncated is true if Holders or Waiters has only the first entries.
+	Truncated bool `json:"truncated,omitempty"`
 	// Pool is nil unless the lock is a pool, whose holders are its members.
 	Pool *PoolStatus `json:"pool,omitempty"`
 }
@@ -137,6 +139,7 @@ func NewLock(info client.LockInfo) Lock {
 		Age:               Milliseconds(info.Age),
 		Holders:           []Holder{},
 		Waiters:           []Waiter{},
+		Truncated:         len(info.Holders) < info.Held || len(info.Waiters) < info.Waiting,
 	}
 	if info.Pool != nil {
 		lock.Pool = new(NewPoolStatus(*info.Pool))

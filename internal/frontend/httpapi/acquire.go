@@ -285,6 +285,7 @@ func (req *request) explainFailure(ctx context.Context, params *acquireParams, e
 		return err
 	}
 	p := *toProblem(err)
+	ctx = impersonate.WithEntryLimit(ctx, maxExplainedEntries)
 	for _, name := range params.Names {
 		w, err := req.client.Explain(ctx, name, params.options()...)
 		if err != nil {

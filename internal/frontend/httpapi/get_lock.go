@@ -7,6 +7,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 // lockResponse describes a lock and explains why a new request for it would have to wait.
@@ -58,7 +59,7 @@ func (req *request) readLock(ctx context.Context, stale bool) (lockResponse, err
 	if info.Slots > 0 {
 		kind = append(kind, client.Slots(info.Slots))
 	}
-	why, err := explain(ctx, req.name, kind...)
+	why, err := explain(impersonate.WithEntryLimit(ctx, maxExplainedEntries), req.name, kind...)
 	if err != nil {
 		return lockResponse{}, err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 	"unicode"
 
 	client "github.com/lockd/lockd/client/go"
@@ -39,6 +40,40 @@ func TestGetLockReportsHolderDetails(t *testing.T) {
 		resp := n.do("GET", "/v1/locks/gpu?stale=maybe", "")
 		if _ = resp.Body.Close(); resp.StatusCode != http.StatusBadRequest {
 			t.Errorf("stale=maybe: got status %d, want 400", resp.StatusCode)
+		}
+	})
+}
+
+func TestExplanationListsFewEntries(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const holders, waiters, listed = 150, 20, 3
+		n := startNode(t)
+		for range holders {
+			if _, err := n.client.TryLease(t.Context(), "a", time.Hour, client.Shared()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range waiters {
+			go func() { _, _ = n.client.Lock(t.Context(), "a") }()
+		}
+		time.Sleep(time.Second)
+		for _, method := range []string{"POST", "GET"} {
+			var body struct {
+				apitypes.Lock
+				Why apitypes.Explanation
+			}
+			resp := n.do(method, "/v1/locks/a", "")
+			err := json.NewDecoder(resp.Body).Decode(&body)
+			_ = resp.Body.Close()
+			l := body.Why.Lock
+			if err != nil || body.Why.Obstacle != "held" || l.HolderCount != holders || l.WaiterCount != waiters ||
+				len(l.Holders) != listed || len(l.Waiters) != listed || !l.Truncated {
+				t.Errorf("%s: got %+v, %v; want the totals and %d of each", method, body.Why, err, listed)
+			}
+			if method == "GET" && (len(body.Holders) != holders || len(body.Waiters) != waiters || body.Truncated) {
+				t.Errorf("GET: got %d holders and %d waiters, want all", len(body.Holders), len(body.Waiters))
+			}
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
 	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/security/impersonate"
 	"github.com/lockd/lockd/session"
 )
 
@@ -179,7 +180,7 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 			ref.Name = found.Names[0]
 		}
 		l := req.client.Lease(ref)
-		if err := l.Renew(ctx, params.TTL.orDefault()); errors.Is(err, client.ErrNotHeld) {
+		if err := l.Renew(impersonate.WithoutFloor(ctx), params.TTL.orDefault()); errors.Is(err, client.ErrNotHeld) {
 			continue // the lease ended after the lookup
 		} else if err != nil {
 			return nil, err

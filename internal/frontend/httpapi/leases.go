@@ -7,6 +7,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/frontend/apitypes"
+	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 // leaseURL returns the URL of a lease, relative to the base URL of the API. A proxy may change or
@@ -51,7 +52,7 @@ func (a *API) renew(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	if err := l.Renew(ctx, params.TTL.orDefault()); err != nil {
+	if err := l.Renew(impersonate.WithoutFloor(ctx), params.TTL.orDefault()); err != nil {
 		return nil, err
 	}
 	return jsonResponse(renewResponse{req.validity(l), apitypes.NewPendingBreak(l.Broken())})
