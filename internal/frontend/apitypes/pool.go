@@ -64,21 +64,15 @@ type Item struct {
 	Member   uint64 `json:"member,omitempty"` // token of the holder's membership
 }
 
-// ReadPool returns a pool and its members, which are separate reads. A stale read does not request
-// the liveness of the members, so that it never waits for the leader.
+// ReadPool returns a pool and its members, which are separate reads.
 func ReadPool(
 	ctx context.Context, c *client.Client, name string, stale bool,
 ) (client.PoolInfo, []client.Holder, error) {
-	var poolOptions []client.ReadOption
-	memberOption := client.WithLiveness()
-	if stale {
-		poolOptions, memberOption = append(poolOptions, client.Stale()), client.Stale()
-	}
-	pool, err := c.Pool(ctx, name, poolOptions...)
+	pool, err := c.Pool(ctx, name, StaleOptions(stale)...)
 	if err != nil {
 		return client.PoolInfo{}, nil, err
 	}
-	lock, err := c.Get(ctx, name, memberOption, client.Limit(locktypes.MaxPoolMembers))
+	lock, err := c.Get(ctx, name, append(ReadOptions(stale), client.Limit(locktypes.MaxPoolMembers))...)
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return client.PoolInfo{}, nil, err
 	}

@@ -311,10 +311,7 @@ func (a *API) breakHold(req *request) (*response, error) {
 		Grace  *duration `json:"grace"`
 		Now    bool      `json:"now"`
 	}
-	if err := req.decode(&params); err != nil {
-		return nil, err
-	}
-	if err := req.resolveName("name", params.Name); err != nil {
+	if err := req.decodeNamed(&params, &params.Name); err != nil {
 		return nil, err
 	}
 	switch {

@@ -17,24 +17,18 @@ type lockResponse struct {
 }
 
 func (a *API) getLock(req *request) (*response, error) {
-	var params struct {
-		Name  string `json:"name"`
-		Stale bool   `json:"stale"`
-	}
-	if err := req.decode(&params); err != nil {
-		return nil, err
-	}
-	if err := req.resolveName("name", params.Name); err != nil {
+	stale, err := req.decodeRead()
+	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	lock, err := req.readLock(ctx, params.Stale)
+	lock, err := req.readLock(ctx, stale)
 	if err == nil {
 		return jsonResponse(lock)
 	}
 	p := *toProblem(err)
-	if params.Stale || p.Status != http.StatusServiceUnavailable {
+	if stale || p.Status != http.StatusServiceUnavailable {
 		return nil, err
 	}
 	p.Hint = "add stale=true to read this node's local state, which needs no leader"

@@ -31,7 +31,7 @@ func (a *API) listJobs(req *request) (*response, error) {
 	if params.Name != "" {
 		read = req.client.Job
 	}
-	table, err := read(ctx, cmp.Or(params.Name, params.Prefix), staleOptions(params.Stale)...)
+	table, err := read(ctx, cmp.Or(params.Name, params.Prefix), apitypes.StaleOptions(params.Stale)...)
 	if err != nil {
 		return nil, err
 	}
@@ -41,13 +41,7 @@ func (a *API) listJobs(req *request) (*response, error) {
 
 // forgetJob removes a job from the job table.
 func (a *API) forgetJob(req *request) (*response, error) {
-	var params struct {
-		Name string `json:"name"`
-	}
-	if err := req.decode(&params); err != nil {
-		return nil, err
-	}
-	if err := req.resolveName("name", params.Name); err != nil {
+	if err := req.decodeName(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()

@@ -49,7 +49,7 @@ func (a *API) listLocks(req *request) (*response, error) {
 		return nil, err
 	}
 	limit, filters := cmp.Or(int(params.Limit), defaultPageSize), params.holderFilters()
-	options := append(readOptions(params.Stale), client.WithHolder(), pageSizeFor(limit),
+	options := append(apitypes.ReadOptions(params.Stale), client.WithHolder(), pageSizeFor(limit),
 		client.AfterName(params.After), client.NameContains(params.Search), client.GroupBy(params.Delimiter))
 	page := &lockPage{Locks: []any{}, Groups: []string{}}
 	if params.Totals {

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -20,6 +19,33 @@ const defaultTTL = time.Minute
 // decode stores the parameters of the request in the struct that dst points to. See
 // [httpinput.Decode].
 func (req *request) decode(dst any) error { return httpinput.Decode(req.w, req.httpReq, dst) }
+
+// decodeNamed is like decode, and then resolves the name. The argument name points to the field
+// of dst that has the parameter "name".
+func (req *request) decodeNamed(dst any, name *string) error {
+	if err := req.decode(dst); err != nil {
+		return err
+	}
+	return req.resolveName("name", *name)
+}
+
+// decodeName decodes a request whose only parameter is a name.
+func (req *request) decodeName() error {
+	var params struct {
+		Name string `json:"name"`
+	}
+	return req.decodeNamed(&params, &params.Name)
+}
+
+// decodeRead decodes a request that reads one name, and returns its parameter "stale".
+func (req *request) decodeRead() (stale bool, err error) {
+	var params struct {
+		Name  string `json:"name"`
+		Stale bool   `json:"stale"`
+	}
+	err = req.decodeNamed(&params, &params.Name)
+	return params.Stale, err
+}
 
 // resolveName sets req.name to the value of a parameter that is an alternative to the path
 // parameter. The errors do not include the value, because a lease reference is a secret.
@@ -84,22 +110,5 @@ func (l *pageLimit) UnmarshalText(text []byte) error {
 		return fmt.Errorf("%.24q is not an integer from 1 to %d", text, maxPageSize)
 	}
 	*l = pageLimit(n)
-	return nil
-}
-
-// readOptions returns the client options for the parameter "stale". A stale read does not request
-// liveness, so that it never waits for the leader.
-func readOptions(stale bool) []client.ReadOption {
-	if stale {
-		return []client.ReadOption{client.Stale()}
-	}
-	return []client.ReadOption{client.WithLiveness()}
-}
-
-// staleOptions is like readOptions, for a read that does not report liveness.
-func staleOptions(stale bool) []client.ReadOption {
-	if stale {
-		return []client.ReadOption{client.Stale()}
-	}
 	return nil
 }

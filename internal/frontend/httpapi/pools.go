@@ -20,7 +20,7 @@ func (a *API) listPools(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	pools, err := req.client.Pools(ctx, params.Prefix, staleOptions(params.Stale)...)
+	pools, err := req.client.Pools(ctx, params.Prefix, apitypes.StaleOptions(params.Stale)...)
 	if err != nil {
 		return nil, err
 	}
@@ -29,19 +29,13 @@ func (a *API) listPools(req *request) (*response, error) {
 
 // getPool returns a pool with its members and all of its items.
 func (a *API) getPool(req *request) (*response, error) {
-	var params struct {
-		Name  string `json:"name"`
-		Stale bool   `json:"stale"`
-	}
-	if err := req.decode(&params); err != nil {
-		return nil, err
-	}
-	if err := req.resolveName("name", params.Name); err != nil {
+	stale, err := req.decodeRead()
+	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	pool, members, err := apitypes.ReadPool(ctx, req.client.Client, req.name, params.Stale)
+	pool, members, err := apitypes.ReadPool(ctx, req.client.Client, req.name, stale)
 	if err != nil {
 		return nil, err
 	}
@@ -56,10 +50,7 @@ func (a *API) setPool(req *request) (*response, error) {
 		Items  []string `json:"items"`
 		Settle duration `json:"settle"`
 	}{Settle: duration(locktypes.DefaultSettle)}
-	if err := req.decode(&params); err != nil {
-		return nil, err
-	}
-	if err := req.resolveName("name", params.Name); err != nil {
+	if err := req.decodeNamed(&params, &params.Name); err != nil {
 		return nil, err
 	}
 	if params.Settle == 0 { // The client would select the default.
@@ -72,13 +63,7 @@ func (a *API) setPool(req *request) (*response, error) {
 }
 
 func (a *API) deletePool(req *request) (*response, error) {
-	var params struct {
-		Name string `json:"name"`
-	}
-	if err := req.decode(&params); err != nil {
-		return nil, err
-	}
-	if err := req.resolveName("name", params.Name); err != nil {
+	if err := req.decodeName(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()

@@ -23,7 +23,7 @@ func (a *API) listSessions(req *request) (*response, error) {
 		return nil, invalidRequest("invalid after %.24q: use next from the previous page", params.After)
 	}
 	limit := cmp.Or(int(params.Limit), defaultPageSize)
-	options := append(readOptions(params.Stale), client.AfterIndex(after), pageSizeFor(limit))
+	options := append(apitypes.ReadOptions(params.Stale), client.AfterIndex(after), pageSizeFor(limit))
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
 	body := struct {
@@ -52,7 +52,7 @@ func (a *API) getSession(req *request) (*response, error) {
 	if err := req.decode(&params); err != nil {
 		return nil, err
 	}
-	options := append(readOptions(params.Stale), client.WithLocks())
+	options := append(apitypes.ReadOptions(params.Stale), client.WithLocks())
 	id, ok := parseID(req.name)
 	if !ok {
 		return nil, invalidRequest("invalid session ID %q: must be 32 hexadecimal digits", req.name)
