@@ -1,12 +1,14 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/apitypes"
@@ -56,6 +58,8 @@ func (resp *response) send(w http.ResponseWriter) error {
 func writeJSON(w http.ResponseWriter, status int, mediaType string, body any) error {
 	b := encodeJSON(body, "  ")
 	w.Header().Set("Content-Type", mediaType)
+	// Without a length, the flush would start a chunked body, whose end needs a second write.
+	w.Header().Set("Content-Length", strconv.Itoa(len(b)))
 	w.WriteHeader(status)
 	if _, err := w.Write(b); err != nil {
 		return err
@@ -70,12 +74,13 @@ func writeJSON(w http.ResponseWriter, status int, mediaType string, body any) er
 // encodeJSON returns v as JSON with a trailing newline. If indent is empty, the result is a single
 // line. HTML characters such as & are not escaped, so that scripts can extract a URL with sed.
 func encodeJSON(v any, indent string) []byte {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	e.SetIndent("", indent)
-	if err := e.Encode(v); err != nil {
+	options := []jsonv2.Options{json.DefaultOptionsV1(), jsontext.EscapeForHTML(false)}
+	if indent != "" {
+		options = append(options, jsontext.WithIndent(indent))
+	}
+	b, err := jsonv2.Marshal(v, options...)
+	if err != nil {
 		panic(fmt.Sprintf("httpapi: encode response of type %T: %v", v, err))
 	}
-	return apitypes.EscapeControls(b.Bytes())
+	return append(apitypes.EscapeControls(b), '\n')
 }

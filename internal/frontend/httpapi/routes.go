@@ -77,9 +77,12 @@ func requireWrite(handler func(a *API, req *request) (*response, error)) func(a 
 // findRoute returns the route for a request and the value of its path parameter. If no route
 // matches, it returns the methods that are allowed for the path.
 func findRoute(method, escapedPath string) (found *route, name string, allowedMethods []string) {
-	escapedPath = escapeSlashes(escapedPath)
+	segments := strings.Split(strings.TrimPrefix(escapeSlashes(escapedPath), "/"), "/")
+	for i, escaped := range segments {
+		segments[i], _ = url.PathUnescape(escaped) // empty if the encoding is invalid
+	}
 	for i := range routes {
-		param, ok := matchPath(routes[i].path, escapedPath)
+		param, ok := matchPath(routes[i].path, segments)
 		switch {
 		case ok && routes[i].method == method:
 			return &routes[i], param, nil
@@ -141,25 +144,21 @@ func isNormalPath(path string) bool {
 	})
 }
 
-// matchPath reports whether an escaped path matches a pattern, and returns the unescaped value of
-// the path parameter.
-func matchPath(pattern, escapedPath string) (name string, ok bool) {
-	patternSegments, pathSegments := strings.Split(pattern, "/"), strings.Split(escapedPath, "/")
-	if len(patternSegments) != len(pathSegments) {
-		return "", false
-	}
-	for i, segment := range patternSegments {
-		text, err := url.PathUnescape(pathSegments[i])
+// matchPath reports whether the unescaped segments of a path match a pattern, and returns the value
+// of the path parameter.
+func matchPath(pattern string, segments []string) (name string, ok bool) {
+	pattern = strings.TrimPrefix(pattern, "/")
+	for _, segment := range segments {
+		var want string
+		want, pattern, _ = strings.Cut(pattern, "/")
 		switch {
-		case err != nil || text == "":
-			if i > 0 {
-				return "", false
-			}
-		case strings.HasPrefix(segment, "{"):
-			name = text
-		case segment != text:
+		case segment == "":
+			return "", false
+		case strings.HasPrefix(want, "{"):
+			name = segment
+		case segment != want:
 			return "", false
 		}
 	}
-	return name, true
+	return name, pattern == ""
 }

@@ -3,6 +3,7 @@ package httpinput
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -29,9 +30,7 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]param, error) {
 	if r.ContentLength == 0 {
 		return nil, nil
 	}
-	// Windows tools write a byte order mark, and often UTF-16.
-	text := transform.NewReader(http.MaxBytesReader(w, r.Body, MaxBodySize), unicode.BOMOverride(transform.Nop))
-	body, err := io.ReadAll(text)
+	body, err := readText(http.MaxBytesReader(w, r.Body, MaxBodySize))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return nil, &Error{http.StatusRequestEntityTooLarge, fmt.Sprintf("request body exceeds %d bytes", MaxBodySize)}
 	} else if err != nil {
@@ -67,6 +66,16 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]param, error) {
 	return params, nil
 }
 
+// readText reads r as UTF-8. Windows tools write a byte order mark, and often UTF-16.
+func readText(r io.Reader) ([]byte, error) {
+	text, err := io.ReadAll(r)
+	if err != nil || len(text) == 0 || text[0] < utf8.RuneSelf { // no byte order mark starts with ASCII
+		return text, err
+	}
+	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+	return text, err
+}
+
 func isJSONType(mediaType string) bool {
 	return strings.HasSuffix(mediaType, "/json") || strings.HasSuffix(mediaType, "+json")
 }
@@ -91,28 +100,26 @@ func checkMediaType(header http.Header, mediaType string) error {
 // parseJSON returns the members of a JSON object in order, including those with duplicate keys. It
 // treats null as an empty object.
 func parseJSON(data []byte) (params []param, err error) {
-	var object json.RawMessage
-	d := json.NewDecoder(bytes.NewReader(data))
-	if err := d.Decode(&object); err != nil {
-		return nil, fmt.Errorf("%w (expected a JSON object; check the shell's quoting)", err)
+	if !json.Valid(data) {
+		return nil, syntaxError(data)
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("unexpected data after the JSON value")
-	}
-	d = json.NewDecoder(bytes.NewReader(object))
-	if first, _ := d.Token(); first != json.Delim('{') && string(object) != "null" {
+	d := jsontext.NewDecoder(bytes.NewBuffer(data), json.DefaultOptionsV1())
+	if first, _ := d.ReadToken(); first.Kind() != '{' && first.Kind() != 'n' {
 		return nil, errors.New("expected a JSON object")
 	}
-	for d.More() {
-		key, err := d.Token()
-		if err != nil {
-			return nil, err
-		}
-		p := param{name: fmt.Sprint(key)}
-		if err := d.Decode(&p.json); err != nil {
-			return nil, err
-		}
-		params = append(params, p)
+	for d.PeekKind() == '"' {
+		key, _ := d.ReadToken() // data is valid
+		name := key.String()
+		value, _ := d.ReadValue()
+		params = append(params, param{name: name, json: value.Clone()})
 	}
 	return params, nil
+}
+
+// syntaxError returns the reason why data is not valid JSON.
+func syntaxError(data []byte) error {
+	if err := json.NewDecoder(bytes.NewReader(data)).Decode(new(json.RawMessage)); err != nil {
+		return fmt.Errorf("%w (expected a JSON object; check the shell's quoting)", err)
+	}
+	return errors.New("unexpected data after the JSON value")
 }

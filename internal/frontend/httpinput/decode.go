@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -27,47 +26,78 @@ func Decode(w http.ResponseWriter, r *http.Request, dst any) error {
 	if err != nil {
 		return err
 	}
-	names, fields := fieldsOf(reflect.ValueOf(dst).Elem())
-	if err := checkHeaders(r.Header, names); err != nil {
+	v := reflect.ValueOf(dst).Elem()
+	if err := checkHeaders(r.Header, v); err != nil {
 		return err
 	}
-	return setFields(names, fields, append(parseForm(r.URL.RawQuery), body...))
+	return setFields(v, append(parseForm(r.URL.RawQuery), body...))
 }
 
-// fieldsOf returns the parameter names of a struct in declaration order, and the field of each.
-func fieldsOf(v reflect.Value) (names []string, fields map[string]reflect.Value) {
-	fields = map[string]reflect.Value{}
-	for _, f := range reflect.VisibleFields(v.Type()) {
-		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" && name != "-" {
-			names, fields[name] = append(names, name), v.FieldByIndex(f.Index)
+// visitFields calls yield for each parameter of the struct v in declaration order, until it returns
+// false. It reports whether it has visited all of them.
+func visitFields(v reflect.Value, yield func(name string, field reflect.Value) bool) bool {
+	for i := range v.NumField() {
+		f := v.Type().Field(i)
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		switch {
+		case f.Anonymous && !visitFields(v.Field(i), yield):
+			return false
+		case name != "" && name != "-" && !yield(name, v.Field(i)):
+			return false
 		}
 	}
-	return names, fields
+	return true
 }
 
-// setFields stores params in the result of fieldsOf. A JSON null counts as absent.
-func setFields(names []string, fields map[string]reflect.Value, params []param) error {
-	first := map[string]param{}
+// namesOf returns the parameter names of the struct v.
+func namesOf(v reflect.Value) (names []string) {
+	visitFields(v, func(name string, _ reflect.Value) bool {
+		names = append(names, name)
+		return true
+	})
+	return names
+}
+
+// findField returns the name and the field of the parameter of v that is spelled as given or
+// similarly; see [Fold]. The name is empty if there is none.
+func findField(v reflect.Value, spelling string) (name string, field reflect.Value) {
+	find := func(matches func(string) bool) bool {
+		return !visitFields(v, func(n string, f reflect.Value) bool {
+			if matches(n) {
+				name, field = n, f
+			}
+			return name == ""
+		})
+	}
+	if !find(func(n string) bool { return n == spelling }) {
+		folded := Fold(spelling)
+		find(func(n string) bool { return Fold(n) == folded })
+	}
+	return name, field
+}
+
+// setFields stores params in the struct v. A JSON null counts as absent.
+func setFields(v reflect.Value, params []param) error {
+	firstInBody := map[string]bool{}
 	for _, p := range params {
-		i := slices.IndexFunc(names, func(name string) bool { return Fold(name) == Fold(p.name) })
-		if i < 0 {
-			return unknownParamError(p, names)
+		name, field := findField(v, p.name)
+		if name == "" {
+			return unknownParamError(p, namesOf(v))
 		}
 		if string(p.json) == "null" {
 			continue
 		}
-		p.name = names[i]
-		field := fields[p.name]
+		p.name = name
 		value := reflect.New(field.Type()).Elem()
 		if err := p.store(value); err != nil {
 			return err
 		}
-		earlier, isRepeated := first[p.name]
+		wasInBody, isRepeated := firstInBody[p.name]
 		switch {
 		case !isRepeated:
-			first[p.name] = p
+			firstInBody[p.name] = p.inBody
 			field.Set(value)
-		case field.Kind() == reflect.Slice && p.json == nil && p.inBody == earlier.inBody: // names=a&names=b
+		case field.Kind() == reflect.Slice && p.json == nil && p.inBody == wasInBody: // names=a&names=b
 			field.Set(reflect.AppendSlice(field, value))
 		case !reflect.DeepEqual(field.Interface(), value.Interface()):
 			return badRequest("parameter %s is repeated; send it once, in the query string or the body", p.name)
@@ -160,12 +190,12 @@ func (p param) storeList(v reflect.Value) error {
 }
 
 func (p param) storeObject(v reflect.Value) error {
-	names, fields := fieldsOf(v)
 	params, err := parseJSON(p.json)
 	if err != nil {
-		return badRequest("invalid %s: must be a JSON object with the keys %s", p.name, strings.Join(names, ", "))
+		keys := strings.Join(namesOf(v), ", ")
+		return badRequest("invalid %s: must be a JSON object with the keys %s", p.name, keys)
 	}
-	if err := setFields(names, fields, params); err != nil {
+	if err := setFields(v, params); err != nil {
 		return badRequest("%s: %v", p.name, err)
 	}
 	return nil

@@ -2,6 +2,7 @@ package httpinput
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -43,6 +44,9 @@ func (p param) kind() string {
 // parseForm parses a query string or a URL-encoded form. Unlike url.ParseQuery, it preserves the
 // order of the parameters, distinguishes "a" from "a=", and reports errors per parameter.
 func parseForm(form string) (params []param) {
+	if form == "" {
+		return nil
+	}
 	for pair := range strings.SplitSeq(form, "&") {
 		values, err := url.ParseQuery(pair)
 		for name := range values { // at most one
@@ -64,8 +68,8 @@ func (p param) scalar() (text string, err error) {
 	case p.json == nil:
 		return p.text, nil
 	case p.json[0] == '"':
-		err = json.Unmarshal(p.json, &text)
-		return text, err
+		unquoted, _ := jsontext.AppendUnquote(nil, p.json) // replaces unpaired surrogates with U+FFFD
+		return string(unquoted), nil
 	case p.json[0] == '{' || p.json[0] == '[':
 		return "", badRequest("invalid %s: must be a single value, not an object or array", p.name)
 	}

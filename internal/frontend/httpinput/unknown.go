@@ -1,8 +1,8 @@
 package httpinput
 
 import (
-	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"unicode"
@@ -63,15 +63,19 @@ func similarNames(unknown string, names []string) (similar []string) {
 }
 
 // checkHeaders returns an error for a header that the caller expects to have an effect: one that
-// starts with Lockd-, or a customary header for one of names. Proxies and browsers add the others.
-func checkHeaders(header http.Header, names []string) error {
-	for _, key := range slices.Sorted(maps.Keys(header)) {
-		name := strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(key), "_", "-"), "x-")
-		option, hasPrefix := strings.CutPrefix(name, "lockd-")
-		if !hasPrefix && name != "ttl" && name != "idempotency-key" {
-			continue
+// starts with Lockd-, or a customary header for a parameter of the struct v. Proxies and browsers
+// add the others.
+func checkHeaders(header http.Header, v reflect.Value) error {
+	var keys []string
+	for key := range header {
+		if option, hasPrefix := optionOf(key); hasPrefix || option == "ttl" || option == "idempotency-key" {
+			keys = append(keys, key)
 		}
-		if similar := similarNames(option, names); len(similar) > 0 {
+	}
+	slices.Sort(keys)
+	for _, key := range keys {
+		option, hasPrefix := optionOf(key)
+		if similar := similarNames(option, namesOf(v)); len(similar) > 0 {
 			return badRequest("unknown header %.40q; send %s in the query string or the body",
 				key, strings.Join(similar, " or "))
 		}
@@ -81,6 +85,13 @@ func checkHeaders(header http.Header, names []string) error {
 		}
 	}
 	return nil
+}
+
+// optionOf returns the name of a header in lowercase and without the prefixes X- and Lockd-, and
+// reports whether it has the latter.
+func optionOf(key string) (option string, hasPrefix bool) {
+	name := strings.ReplaceAll(strings.ToLower(key), "_", "-")
+	return strings.CutPrefix(strings.TrimPrefix(name, "x-"), "lockd-")
 }
 
 // Fold returns a name in lowercase and without separators, so that held_by, heldBy, --held-by and
