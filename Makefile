@@ -138,10 +138,11 @@ manual: ## Regenerate the generated sections of the docs
 	REWRITE=1 $(GO) test -C integrations -count=1 -run 'Generated$$' ./kubernetes ./monitoring
 
 bench-locks    := ./locks
+bench-breadth  := ./locks -breadth
 bench-growth   := ./locks -growth ../docs/growth.svg
 bench-overload := ./locks -overload ../docs/overload.svg
 bench-failover := ./failover
-bench: ## Compare with other systems (SUITE=locks|growth|overload|failover BENCHFLAGS=-help)
+bench: ## Compare with other systems (SUITE=locks|breadth|growth|overload|failover BENCHFLAGS=-help)
 	$(GO) run -C bench $(call select,bench,locks) $(BENCHFLAGS)
 
 bench-locks: ## Measure the published results and redraw docs/benchmarks.svg (about 35 minutes; BENCHFLAGS=-only=REGEXP)

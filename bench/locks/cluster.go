@@ -30,7 +30,7 @@ func startCluster(
 	delay time.Duration,
 	isolate bool,
 ) (_ *cluster, err error) {
-	addresses, err := rig.FreeAddresses(ctx, 5*size+1)
+	addresses, err := rig.FreeAddresses(ctx, 5*size)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func startCluster(
 		}
 	}
 	if delay > 0 {
-		err = c.delayLinks(ctx, delay, addresses[3*size+1:])
+		err = c.delayLinks(ctx, delay, addresses[3*size:])
 	}
 	if s.configure != nil {
 		for i := range c.members {
@@ -59,7 +59,7 @@ func startCluster(
 		err = c.start(ctx)
 	}
 	if err == nil && s.hasGateway {
-		err = c.startGateway(ctx, addresses[3*size])
+		err = c.startGateway(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -132,13 +132,6 @@ func (c *cluster) findLeader(ctx context.Context) (leader *rig.Node, err error) 
 		return nil, errors.New("no leader")
 	}
 	return leader, nil
-}
-
-func (c *cluster) pids() (pids []int) {
-	for _, n := range c.Nodes {
-		pids = append(pids, n.Process.PID())
-	}
-	return pids
 }
 
 // addresses returns the addresses for clients and the pprof addresses of the nodes. Once a gateway

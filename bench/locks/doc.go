@@ -36,10 +36,18 @@
 //	go run ./locks -systems lockd,nohistory -trials pairs64,queue64,names64 -rounds 16
 //	go run ./locks -apart -systems lockd -profile ../bin
 //	go run ./locks -systems lockd,carried -trials network-queue8
+//	go run ./locks -breadth -only 'http/|/break$'
 //	go run ./locks -growth ../docs/growth.svg
 //	go run ./locks -overload ../docs/overload.svg
 //
 // The flag -chart measures the comparisons in comparisons.go, prints a table and writes a chart.
+//
+// The flag -breadth measures the CPU time and the log entries of each operation in
+// breadth_operations.go, through each interface that offers it. One cluster has a small state: 1,000
+// unrelated holds, as many in the measured client, and 50 waiters, holders or names where the
+// operation meets them. A second cluster has ten times as many. Short windows of the operation in
+// both states alternate with windows of a plain pair, because the machine's speed drifts. The report
+// has the median of their ratios, with the most expensive operation first.
 //
 // The flag -overload measures each system's capacity in a closed loop, and then offers multiples of
 // it at fixed arrival rates. Each cluster is limited to a quarter of a CPU, so that clients on the

@@ -21,19 +21,25 @@ var lockdViaGateway = func() system {
 }()
 
 // startGateway starts a gateway for the nodes, and waits until a lock can be acquired through it.
-func (c *cluster) startGateway(ctx context.Context, address string) error {
+// The gateway's Client address serves Redis, and its HTTP address serves Kubernetes Leases.
+func (c *cluster) startGateway(ctx context.Context) error {
 	const timeout = time.Minute
+	free, err := rig.FreeAddresses(ctx, 2)
+	if err != nil {
+		return err
+	}
+	address, leases := free[0], free[1]
 	endpoints, _ := c.addresses()
-	c.gateway = &rig.Node{Name: "gateway", Client: address, Command: func(ctx context.Context) *exec.Cmd {
-		return exec.CommandContext(ctx, c.binary, "gateway",
-			"--endpoints="+strings.Join(endpoints, ","), "--listen-redis="+address, "--log-level=error")
+	c.gateway = &rig.Node{Name: "gateway", Client: address, HTTP: leases, Command: func(ctx context.Context) *exec.Cmd {
+		return exec.CommandContext(ctx, c.binary, "gateway", "--endpoints="+strings.Join(endpoints, ","),
+			"--listen-redis="+address, "--listen-kubernetes="+leases, "--log-level=error")
 	}}
 	c.Nodes = append(c.Nodes, c.gateway)
 	if err := c.Start(ctx); err != nil {
 		return err
 	}
 	return c.Await(ctx, pollInterval, timeout, func(ctx context.Context) error {
-		s, err := probeOnce(ctx, c.system, job{Endpoints: []string{address}, TTL: timeout / 4})
+		s, err := probeOnce(ctx, redlock, job{Endpoints: []string{address}, TTL: timeout / 4})
 		if err != nil {
 			return err
 		}

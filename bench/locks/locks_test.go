@@ -200,6 +200,8 @@ func TestParseRejectsInvalidFlags(t *testing.T) {
 		{"-chart", "unused", "-only", "none"},
 		{"-chart", "unused", "-only", "("},
 		{"-only", "python"},
+		{"-breadth", "-only", "none"},
+		{"-breadth", "-locks", "10"},
 		{"-window", "10ms"},
 		{"-profile", t.TempDir(), "-profilekind", "none"},
 	} {

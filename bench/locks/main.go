@@ -61,9 +61,12 @@ func compare(ctx context.Context, args []string) error {
 	if r.Measurements, err = p.run(ctx, os.Stderr); err != nil {
 		return err
 	}
-	if files.chart != "" {
+	switch {
+	case p.breadth:
+		r.printBreadth(os.Stdout, p.systems)
+	case files.chart != "":
 		r.printComparisons(os.Stdout)
-	} else {
+	default:
 		r.print(os.Stdout, p.systems)
 	}
 	if files.json != "" {
@@ -160,7 +163,10 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		p.workers.set)
 	flags.StringVar(&p.dir, "dir", "", "parent directory for node data (default: system temp directory)")
 	out.addFlags(flags)
-	flags.Func("only", "with -chart, run only the comparisons whose trial or reference matches this `REGEXP`",
+	flags.BoolVar(&p.breadth, "breadth", false,
+		"measure the cost of every operation through every interface instead (about 6 minutes)")
+	flags.Func("only", "with -chart, run only the comparisons whose trial or reference matches this `REGEXP`; "+
+		"with -breadth, only the rows whose INTERFACE/OPERATION matches",
 		func(pattern string) (err error) {
 			p.only, err = regexp.Compile(pattern)
 			return err
@@ -180,6 +186,9 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		return p, out, err
 	}
 	p.scale, p.timeout = fullScale, trialTimeout
+	if p.breadth {
+		return p, out, p.configureBreadth(*systemNames, *window, *locks, hasRounds)
+	}
 	if out.chart != "" {
 		p.scale, p.isolate = chartScale, true
 	}
@@ -214,7 +223,7 @@ func (p *plan) selectRuns(systemNames, trialNames string, isChart, hasRounds boo
 	}
 	switch {
 	case !isChart && p.only != nil:
-		return errors.New("-only requires -chart")
+		return errors.New("-only requires -chart or -breadth")
 	case !isChart:
 		p.systems, err = parseSystems(systemNames)
 		return err

@@ -20,7 +20,8 @@ import (
 type plan struct {
 	systems     []system
 	trials      []trial
-	only        *regexp.Regexp // see comparisons
+	only        *regexp.Regexp // see comparisons and breadthTrials
+	breadth     bool           // run the breadth benchmark
 	rounds      int
 	quick       bool
 	scale       scale
@@ -130,7 +131,7 @@ func (p plan) runTrial(ctx context.Context, round int, t trial, s system, b bina
 		Warmup:     p.scale.Warmup,
 		Window:     p.scale.Window,
 		MinPairs:   p.scale.MinPairs,
-		ServerPIDs: c.pids(),
+		ServerPIDs: c.PIDs(),
 		Isolate:    p.isolate,
 	}
 	if t.language != nil {
@@ -156,6 +157,9 @@ func (m measurement) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "round %d  %-18s %-7s", m.Round, m.Trial, m.System)
 	for _, key := range slices.Sorted(maps.Keys(m.Metrics)) {
+		if strings.HasPrefix(m.Trial, breadthPrefix) {
+			break // these trials have hundreds of metrics
+		}
 		fmt.Fprintf(&b, "  %s %.4g", key, m.Metrics[key])
 	}
 	for _, msg := range m.Errors {

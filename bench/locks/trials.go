@@ -27,6 +27,7 @@ type scale struct {
 	Pipeline   int           // requests that each heavy client keeps in flight
 	Kills      int           // leader kills per trial
 	Holders    int           // holders killed simultaneously per trial
+	Repeats    int           // windows per operation and state in the breadth benchmark
 
 	// MinPairs extends the window until this many pairs have completed. Tests set it, so that their
 	// short windows do not depend on the speed of the machine.

@@ -14,7 +14,8 @@ import (
 )
 
 // childEnv is set in the environment of a worker process, which runs the clients. The worker reads
-// a job from standard input and writes its stats to standard output, both as JSON. Closing standard
+// a job from standard input and writes its stats to standard output, both as JSON. The workloads of
+// the breadth benchmark then read one step per line, and write the stats of each. Closing standard
 // input signals the worker to stop. The programs in the directory scripts are workers too.
 const childEnv = "LOCKD_BENCH_CLIENTS"
 
@@ -39,6 +40,12 @@ type job struct {
 	Schedule   arrivalSchedule // arrivals of the spike workload
 	Profile    profile
 	Isolate    bool // run each process in its own scheduling group
+
+	Interface string  // name of the interface that the breadth workload uses
+	Fixture   fixture // state that the breadth workload finds in the cluster
+	Traced    bool    // the breadth workload records spans
+
+	steps <-chan step // further input of a worker; closed at the end of the input
 }
 
 // stats holds a worker's measurements. Each workload sets only the relevant fields. CPU times and
@@ -47,6 +54,7 @@ type stats struct {
 	Window          time.Duration // actual length of the window
 	ServerCPU       time.Duration
 	ClientCPU       time.Duration
+	ChildCPU        time.Duration // CPU time of the worker's child processes
 	OtherCPU        time.Duration // CPU time of all other processes
 	ContextSwitches int64         // context switches in the servers
 	P50, P99        time.Duration // latency of an acquire-release pair
@@ -84,12 +92,13 @@ var workloads = map[string]workload{
 	"open-loop": runOpenLoop,
 	"probe":     runProbe,
 	"spike":     runSpike,
+	"breadth":   runBreadth,
 }
 
 // worker is a running process that hosts clients.
 type worker struct {
 	process *rig.Process
-	in      io.Closer
+	in      io.WriteCloser
 	out     io.Closer
 	stats   *json.Decoder // reads from out
 }
@@ -133,6 +142,14 @@ func (w *worker) next() (st stats, err error) {
 	return st, nil
 }
 
+// run sends a step to the worker and returns its stats.
+func (w *worker) run(s step) (stats, error) {
+	if err := json.NewEncoder(w.in).Encode(s); err != nil {
+		return stats{}, errors.Join(err, w.kill(), w.process.CheckAlive())
+	}
+	return w.next()
+}
+
 // finish signals the worker to stop and returns its final stats.
 func (w *worker) finish() (stats, error) {
 	err := w.in.Close()
@@ -166,10 +183,18 @@ func workerMain(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err := input.Decode(&j); err != nil {
 		return fmt.Errorf("decode job: %w", err)
 	}
-	stop := make(chan struct{})
+	stop, steps := make(chan struct{}), make(chan step)
+	j.steps = steps
 	go func() {
 		defer close(stop)
-		_, _ = io.Copy(io.Discard, in) // stop on EOF or any error
+		defer close(steps)
+		for {
+			var s step
+			if input.Decode(&s) != nil {
+				return // stop on EOF or any error
+			}
+			steps <- s
+		}
 	}()
 	run, ok := workloads[j.Workload]
 	if !ok {

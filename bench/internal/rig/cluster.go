@@ -94,6 +94,14 @@ func (c *Cluster) Await(ctx context.Context, interval, timeout time.Duration, ch
 	}
 }
 
+// PIDs returns the process IDs of the nodes, which must all be running.
+func (c *Cluster) PIDs() (pids []int) {
+	for _, n := range c.Nodes {
+		pids = append(pids, n.Process.PID())
+	}
+	return pids
+}
+
 // CheckAlive returns an error if a node has exited unexpectedly.
 func (c *Cluster) CheckAlive() error {
 	for _, n := range c.Nodes {

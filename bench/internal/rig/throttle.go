@@ -3,11 +3,8 @@ package rig
 import (
 	"context"
 	"errors"
-	"fmt"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Throttle limits the running nodes to a total of share CPUs until ctx is canceled. Like a
@@ -17,12 +14,12 @@ func (c *Cluster) Throttle(ctx context.Context, share float64) (err error) {
 	const interval = 5 * time.Millisecond
 	defer func() { err = errors.Join(err, c.signalAll(syscall.SIGCONT)) }()
 	q := quota{share: share, at: time.Now()}
-	if q.used, err = c.cpuTime(); err != nil {
+	if q.used, err = ProcessTime(c.PIDs()...); err != nil {
 		return err
 	}
 	last := syscall.SIGCONT
 	for Sleep(ctx, interval) == nil {
-		used, err := c.cpuTime()
+		used, err := ProcessTime(c.PIDs()...)
 		if err != nil {
 			return err
 		}
@@ -46,20 +43,6 @@ func (c *Cluster) signalAll(s syscall.Signal) (err error) {
 		err = errors.Join(err, n.Process.Signal(s))
 	}
 	return err
-}
-
-// cpuTime returns the sum of the nodes' CPU clocks. The ticks of ProcessTime are too coarse for a
-// quota.
-func (c *Cluster) cpuTime() (sum time.Duration, err error) {
-	for _, n := range c.Nodes {
-		clock := int32(^n.Process.PID()<<3 | 2) // the result of clock_getcpuclockid(3) on Linux
-		var t unix.Timespec
-		if err := unix.ClockGettime(clock, &t); err != nil {
-			return 0, fmt.Errorf("read CPU time of %s: %w", n.Name, err)
-		}
-		sum += time.Duration(t.Nano())
-	}
-	return sum, nil
 }
 
 // maxBurst is the most CPU time that idle nodes can save up.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // clockTick is the unit of the CPU times in /proc.
@@ -42,29 +44,16 @@ func MachineTime() (time.Duration, error) {
 }
 
 // ProcessTime returns the total user and system CPU time of the given processes.
-func ProcessTime(pids ...int) (time.Duration, error) {
-	const utime, stime = 11, 12 // field indexes, counted after the command name
-	var sum int64
+func ProcessTime(pids ...int) (sum time.Duration, err error) {
 	for _, pid := range pids {
-		file := fmt.Sprintf("/proc/%d/stat", pid)
-		b, err := os.ReadFile(file)
-		if err != nil {
-			return 0, err
+		clock := int32(^pid<<3 | 2) // the result of clock_getcpuclockid(3) on Linux
+		var t unix.Timespec
+		if err := unix.ClockGettime(clock, &t); err != nil {
+			return 0, fmt.Errorf("read CPU time of process %d: %w", pid, err)
 		}
-		// The command name is in parentheses and may itself contain spaces and parentheses.
-		fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
-		if len(fields) <= stime {
-			return 0, fmt.Errorf("%s: too few fields (%d)", file, len(fields))
-		}
-		for _, f := range fields[utime : stime+1] {
-			n, err := strconv.ParseInt(f, 10, 64)
-			if err != nil {
-				return 0, fmt.Errorf("%s: %w", file, err)
-			}
-			sum += n
-		}
+		sum += time.Duration(t.Nano())
 	}
-	return time.Duration(sum) * clockTick, nil
+	return sum, nil
 }
 
 // RSS returns the resident set size of a process in bytes.
