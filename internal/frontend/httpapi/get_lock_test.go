@@ -47,7 +47,7 @@ func TestGetLockReportsHolderDetails(t *testing.T) {
 func TestExplanationListsFewEntries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const holders, waiters, listed = 150, 20, 3
+		const holders, waiters, listed = 150, 20, 1
 		n := startNode(t)
 		for range holders {
 			if _, err := n.client.TryLease(t.Context(), "a", time.Hour, client.Shared()); err != nil {

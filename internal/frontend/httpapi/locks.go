@@ -14,7 +14,7 @@ const (
 	maxPageSize       = 1000
 	maxEntriesPerLock = 1000 // maximum holders, and maximum waiters, returned for one lock
 	// maxExplainedEntries is the same limit for an explanation, which every refusal includes.
-	maxExplainedEntries = 3
+	maxExplainedEntries = 1
 )
 
 // lockPage is one page of a lock listing.
