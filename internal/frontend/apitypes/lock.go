@@ -137,8 +137,8 @@ func NewLock(info client.LockInfo) Lock {
 		PreviousResult:    NewPreviousResult(info.LastResult),
 		Index:             info.Index,
 		Age:               Milliseconds(info.Age),
-		Holders:           []Holder{},
-		Waiters:           []Waiter{},
+		Holders:           make([]Holder, 0, len(info.Holders)),
+		Waiters:           make([]Waiter, 0, len(info.Waiters)),
 		Truncated:         len(info.Holders) < info.Held || len(info.Waiters) < info.Waiting,
 	}
 	if info.Pool != nil {

@@ -17,6 +17,10 @@ import (
 // from closing the connection, and detect callers that have disconnected.
 const heartbeatInterval = 15 * time.Second
 
+// maxBufferedEvents limits the events that a watch receives ahead of its stream. Such events share
+// a write.
+const maxBufferedEvents = 64
+
 // currentFlag is the parameter "current". Unlike other booleans, it is true if it is empty.
 type currentFlag bool
 
@@ -82,7 +86,7 @@ func (a *API) watch(req *request) (*response, error) {
 	}
 	defer a.watchLimiter.release(req.client)
 	ctx, cancel := context.WithCancel(req.traceCtx)
-	events := make(chan watchItem)
+	events := make(chan watchItem, maxBufferedEvents)
 	go func() {
 		defer close(events)
 		req.runWatch(ctx, name, options, events)
@@ -148,7 +152,7 @@ func (req *request) stream(ctx context.Context, start client.Revision, events <-
 	send := func(format string, args ...any) bool {
 		_ = rc.SetWriteDeadline(time.Now().Add(requestTimeout))
 		_, err := fmt.Fprintf(req.w, format, args...)
-		return err == nil && rc.Flush() == nil
+		return err == nil && (len(events) > 0 || rc.Flush() == nil)
 	}
 	fail := func(err error) {
 		if ctx.Err() == nil { // cancellation is not a failure of the watch
