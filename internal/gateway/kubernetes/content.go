@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"cmp"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"io"
 	"mime"
@@ -117,6 +118,11 @@ func (r *request) decodeJSON(body []byte, l *lease) error {
 	if !utf8.Valid(body) {
 		return errors.New("invalid UTF-8")
 	}
+	// Only a body with unknown fields must also be decoded as a document, to name all of them.
+	if jsonv2.Unmarshal(body, l, json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true)) == nil {
+		return nil
+	}
+	*l = lease{}
 	if err := json.Unmarshal(body, l); err != nil {
 		return err
 	}
