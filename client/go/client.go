@@ -35,6 +35,7 @@ type Client struct {
 	waiters         waiterPool
 	telemetry       *telemetry
 	host            string
+	pid             uint64
 	tasks           *taskGroup // all background goroutines
 	onThrottle      atomic.Pointer[impersonate.ThrottleFunc]
 	blocks          runningBlocks
@@ -93,6 +94,7 @@ func New(cfg Config) (*Client, error) {
 		tasks:     tasks,
 		telemetry: instruments,
 		host:      host,
+		pid:       uint64(os.Getpid()),
 		lifecycle: newLifecycle(),
 		sessions:  make(map[*Session]struct{}),
 		cleanups:  make(map[chan struct{}]struct{}),
@@ -154,13 +156,19 @@ func asCleanup(ctx context.Context) context.Context {
 	return context.WithValue(ctx, cleanupKey{}, true)
 }
 
-// cancelOnClose returns a copy of ctx that is also canceled when Close is called, because a
-// function that Close waits for may be blocked in the call. See asCleanup for the exception.
-func (c *Client) cancelOnClose(ctx context.Context) (context.Context, context.CancelFunc) {
-	closed := c.until(phaseStopping)
+// untilClose returns the context whose end fails a request that is made with ctx. It ends when Close
+// is called, because a function that Close waits for may be blocked in the request. See asCleanup
+// for the exception.
+func (c *Client) untilClose(ctx context.Context) context.Context {
 	if ctx.Value(cleanupKey{}) != nil {
-		closed = c.until(phaseClosed)
+		return c.until(phaseClosed)
 	}
+	return c.until(phaseStopping)
+}
+
+// cancelOnClose returns a copy of ctx that is also canceled when the result of untilClose ends.
+func (c *Client) cancelOnClose(ctx context.Context) (context.Context, context.CancelFunc) {
+	closed := c.untilClose(ctx)
 	ctx, cancel := context.WithCancelCause(ctx)
 	if closed.Err() != nil {
 		cancel(ErrClosed) // AfterFunc would race with the request

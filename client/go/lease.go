@@ -29,8 +29,7 @@ type Lease struct {
 	previousResult Result
 	slot           int
 	req            *acquireRequest // nil for a handle created by Client.Lease
-	ctx            *holdContext
-	cancel         context.CancelCauseFunc
+	callerCtx      context.Context // used for its values
 
 	mu    sync.Mutex    // guards the fields below
 	until time.Duration // validity deadline in client time; 0 if unknown
@@ -39,10 +38,10 @@ type Lease struct {
 	// timers stop while the host is suspended.
 	checkInterval time.Duration
 
-	// contextUsed is set by Context. From then on, ctx must be canceled when the lease expires.
-	contextUsed bool
-	timer       *time.Timer // cancels ctx on expiry; nil unless contextUsed
-	ended       bool
+	cause  error        // why the handle has ended; nil if it has not
+	ctx    *holdContext // created by Context
+	cancel context.CancelCauseFunc
+	timer  *time.Timer // cancels ctx on expiry; nil without ctx
 
 	// lastBreak is the latest break that a node has reported, or nil.
 	lastBreak *BrokenError
@@ -75,10 +74,8 @@ func (c *Client) Lease(ref LeaseRef) *Lease {
 }
 
 func (c *Client) newLease(parent context.Context, ref LeaseRef, previous Previous, floor uint64) *Lease {
-	l := &Lease{c: c, ref: ref, names: []string{ref.Name}, previous: previous, slot: -1}
+	l := &Lease{c: c, ref: ref, names: []string{ref.Name}, previous: previous, slot: -1, callerCtx: parent}
 	l.floor.Store(floor)
-	ctx, cancel := context.WithCancelCause(holdInfo{token: ref.Token, lease: l}.attach(parent))
-	l.ctx, l.cancel = &holdContext{Context: ctx, hold: errFunc(l.endCause)}, cancel
 	c.leases.add(l)
 	return l
 }
@@ -114,22 +111,21 @@ func (l *Lease) Slot() int { return l.slot }
 func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.ctx != nil {
+		return l.ctx
+	}
+	ctx, cancel := context.WithCancelCause(holdInfo{token: l.ref.Token, lease: l}.attach(l.callerCtx))
 	if l.isUnconfirmedLocked() {
-		ctx, cancel := context.WithCancelCause(l.ctx.Context)
 		cancel(errUnconfirmedLease)
 		return ctx
 	}
-	l.contextUsed = true
-	l.startTimerLocked()
-	return l.ctx
-}
-
-// startTimerLocked starts the expiry timer if it is needed and not yet running. The caller must
-// hold l.mu.
-func (l *Lease) startTimerLocked() {
-	if l.contextUsed && l.timer == nil && l.until != 0 && !l.ended {
+	l.ctx, l.cancel = &holdContext{Context: ctx, hold: errFunc(l.endCause)}, cancel
+	if l.cause != nil {
+		cancel(l.cause)
+	} else {
 		l.timer = time.AfterFunc(l.nextCheckLocked(), l.checkExpiry)
 	}
+	return l.ctx
 }
 
 // ValidUntil returns the time until which the lease is guaranteed to be held, or the zero time if
@@ -163,20 +159,16 @@ var errUnconfirmedLease = newSubError(ErrInvalid, "the lease may have expired; c
 
 // isUnconfirmedLocked reports whether the handle has neither a deadline nor a known end. The caller
 // must hold l.mu.
-func (l *Lease) isUnconfirmedLocked() bool { return !l.ended && l.until == 0 }
+func (l *Lease) isUnconfirmedLocked() bool { return l.cause == nil && l.until == 0 }
 
 // endCause returns the reason the lease ended, or nil if it is not known to have ended.
 func (l *Lease) endCause() error {
 	l.mu.Lock()
-	if !l.ended && l.until != 0 && l.c.clock.Now() >= l.until {
+	defer l.mu.Unlock()
+	if l.cause == nil && l.until != 0 && l.c.clock.Now() >= l.until {
 		l.endLocked(errLeaseExpired)
 	}
-	ended := l.ended
-	l.mu.Unlock()
-	if !ended {
-		return nil
-	}
-	return context.Cause(l.ctx.Context)
+	return l.cause
 }
 
 // Broken returns the details of an operator's request to break the lease, or nil if none is known.
@@ -213,12 +205,12 @@ var errLeaseExpired = newSubError(ErrLockLost, "lock lost: lease expired")
 // endLocked ends the handle and cancels its context. Only the first cause is kept. The caller must
 // hold l.mu.
 func (l *Lease) endLocked(cause error) {
-	if l.ended {
+	if l.cause != nil {
 		return
 	}
-	l.ended, l.until = true, min(l.until, l.c.clock.Now())
-	l.cancel(cause)
-	if l.timer != nil {
+	l.cause, l.until = cause, min(l.until, l.c.clock.Now())
+	if l.ctx != nil {
+		l.cancel(cause)
 		l.timer.Stop()
 	}
 }
@@ -230,13 +222,12 @@ func (l *Lease) extend(sent, ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	until := sent + leaseValidity(ttl)
-	if l.ended {
+	if l.cause != nil {
 		until = cmp.Or(l.until, sent)
 	}
 	if until > l.until {
 		l.until, l.checkInterval = until, safetyMargin(ttl)
 	}
-	l.startTimerLocked()
 }
 
 // leaseValidity returns how long a lease is valid after its request was sent, allowing for clock
@@ -271,7 +262,7 @@ func (l *Lease) checkExpiry() {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.ended {
+	if l.cause == nil {
 		l.timer.Reset(max(l.nextCheckLocked(), time.Millisecond))
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"weak"
@@ -16,7 +15,8 @@ import (
 // It does not keep a handle from being garbage collected. It is safe for concurrent use.
 type leaseHandles struct {
 	mu        sync.Mutex // guards the fields below
-	byToken   map[uint64]map[weak.Pointer[Lease]]struct{}
+	byToken   map[uint64][]weak.Pointer[Lease]
+	unswept   []trackedHandle  // the handles in byToken, in the order of their next check
 	releasing map[leaseKey]int // number of release and takeover requests in flight
 
 	// unresolved holds the leases whose release or takeover was not answered, and can take effect
@@ -27,6 +27,11 @@ type leaseHandles struct {
 	// first. A revocation can arrive between the grant of a lease and the creation of its handle.
 	ended          []*wire.Revoked
 	expectedGrants int
+}
+
+type trackedHandle struct {
+	token  uint64
+	handle weak.Pointer[Lease]
 }
 
 // maxEndedLeases limits leaseHandles.ended.
@@ -46,22 +51,14 @@ func (r LeaseRef) key() leaseKey { return leaseKey{r.ID, r.Token} }
 
 // add registers a new handle. It ends the handle if the lease is being released or taken over.
 func (h *leaseHandles) add(l *Lease) {
-	p, token := weak.Make(l), l.ref.Token
-	// The cleanup function uses a weak pointer so that it does not keep the client alive. The
-	// client may reference l, which could then never be collected.
-	runtime.AddCleanup(l, func(handles weak.Pointer[leaseHandles]) {
-		if h := handles.Value(); h != nil {
-			h.remove(token, p)
-		}
-	}, weak.Make(h))
+	p := weak.Make(l)
 	h.mu.Lock()
 	if h.byToken == nil {
-		h.byToken = make(map[uint64]map[weak.Pointer[Lease]]struct{})
+		h.byToken = make(map[uint64][]weak.Pointer[Lease])
 	}
-	if h.byToken[token] == nil {
-		h.byToken[token] = make(map[weak.Pointer[Lease]]struct{})
-	}
-	h.byToken[token][p] = struct{}{}
+	h.byToken[l.ref.Token] = append(h.byToken[l.ref.Token], p)
+	h.unswept = append(h.unswept, trackedHandle{l.ref.Token, p})
+	h.sweepLocked()
 	h.mu.Unlock()
 	if h.isUnresolved(l.ref) {
 		l.end(ErrReleased)
@@ -106,12 +103,22 @@ func (h *leaseHandles) applyEarlyRevocation(l *Lease) {
 	}
 }
 
-func (h *leaseHandles) remove(token uint64, p weak.Pointer[Lease]) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	delete(h.byToken[token], p)
-	if len(h.byToken[token]) == 0 {
-		delete(h.byToken, token)
+// sweepLocked checks whether the next two handles were garbage collected, and removes them if so.
+// Two checks per new handle keep up with the collector, and cost less than runtime.AddCleanup.
+func (h *leaseHandles) sweepLocked() {
+	for range min(2, len(h.unswept)) {
+		next := h.unswept[0]
+		h.unswept = h.unswept[1:]
+		if next.handle.Value() != nil {
+			h.unswept = append(h.unswept, next)
+			continue
+		}
+		handles := h.byToken[next.token]
+		if i := slices.Index(handles, next.handle); len(handles) > 1 {
+			h.byToken[next.token] = slices.Delete(handles, i, i+1)
+		} else {
+			delete(h.byToken, next.token)
+		}
 	}
 }
 
@@ -119,7 +126,7 @@ func (h *leaseHandles) remove(token uint64, p weak.Pointer[Lease]) {
 func (h *leaseHandles) withToken(token uint64) (handles []*Lease) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for p := range h.byToken[token] {
+	for _, p := range h.byToken[token] {
 		if l := p.Value(); l != nil {
 			handles = append(handles, l)
 		}

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"crypto/rand"
-	"os"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -14,7 +13,7 @@ import (
 // metadata adds the host, PID and program of this client to m, and returns its encoding.
 func (c *Client) metadata(m wire.Metadata) []byte {
 	m.Host = c.host
-	m.PID = uint64(os.Getpid())
+	m.PID = c.pid
 	m.Program = c.cfg.Program
 	return encodeMetadata(&m)
 }

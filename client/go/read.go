@@ -194,13 +194,13 @@ func (c *Client) invokeNode(
 	if err != nil {
 		return nil, asUnavailable(err).withOp(op, endpoint)
 	}
-	rc := newRPCConn(l)
+	rc := newRPCConn(c, l)
 	served := make(chan struct{})
-	if !c.spawn(func(context.Context) { defer close(served); rc.serve(ctx, c) }) {
+	if !c.spawn(func(context.Context) { defer close(served); rc.serve(ctx) }) {
 		l.close()
 		return nil, (&Error{Known: true, Err: ErrClosed}).withOp(op, endpoint)
 	}
-	m, _, err := rc.roundTrip(ctx, request)
+	m, _, err := rc.roundTrip(ctx, c.cfg.RequestTimeout, request)
 	cancel()
 	<-served
 	if err != nil {

@@ -38,7 +38,9 @@ type pendingDial struct {
 // An rpcConn multiplexes requests over a link and matches responses to them by ID.
 type rpcConn struct {
 	*link
-	broken chan struct{} // closed when the link fails
+	c         *Client
+	broken    chan struct{} // closed when the link fails
+	idleWaits sync.Pool     // of *responseWait
 
 	mu       sync.Mutex // guards the fields below
 	lastID   uint64
@@ -46,12 +48,19 @@ type rpcConn struct {
 	draining bool // close the link once no request is in flight
 }
 
-func newRPCConn(l *link) *rpcConn {
-	return &rpcConn{link: l, broken: make(chan struct{}), pending: make(map[uint64]chan wire.Message)}
+// A responseWait is the state of a request that awaits its response.
+type responseWait struct {
+	response chan wire.Message // has a buffer of one
+	timeout  *time.Timer
+}
+
+func newRPCConn(c *Client, l *link) *rpcConn {
+	return &rpcConn{link: l, c: c, broken: make(chan struct{}), pending: make(map[uint64]chan wire.Message)}
 }
 
 // serve dispatches responses and lease revocations until the connection breaks or ctx is canceled.
-func (rc *rpcConn) serve(ctx context.Context, c *Client) {
+func (rc *rpcConn) serve(ctx context.Context) {
+	c := rc.c
 	defer close(rc.broken)
 	err := rc.run(ctx, func(m wire.Message) {
 		switch m := m.(type) {
@@ -88,6 +97,8 @@ func (p *connPool) get(ctx context.Context, hedgeAfter time.Duration) (*rpcConn,
 		}
 	}
 	p.mu.Unlock()
+	ctx, cancel := p.c.cancelOnClose(ctx)
+	defer cancel()
 	select {
 	case <-d.done:
 		return d.rc, d.err
@@ -102,7 +113,7 @@ func (p *connPool) connect(ctx context.Context, d *pendingDial, avoid uint64, he
 	l, err := p.c.dir.connect(withSessionless(ctx), avoid, hedgeAfter)
 	var rc *rpcConn
 	if err == nil {
-		rc = newRPCConn(l)
+		rc = newRPCConn(p.c, l)
 	}
 	p.mu.Lock()
 	d.rc, d.err = rc, err
@@ -113,7 +124,7 @@ func (p *connPool) connect(ctx context.Context, d *pendingDial, avoid uint64, he
 	if rc == nil {
 		return
 	}
-	rc.serve(ctx, p.c)
+	rc.serve(ctx)
 	p.drop(rc)
 }
 
@@ -193,28 +204,40 @@ func responseID(m wire.Message) (id uint64, ok bool) {
 	}
 }
 
-// roundTrip sends a request and waits for its response. The sent result reports whether the request
-// may have reached the node.
+// roundTrip sends a request and waits for its response, at most until the timeout or until the
+// client is closed. The sent result reports whether the request may have reached the node.
 func (rc *rpcConn) roundTrip(
 	ctx context.Context,
+	timeout time.Duration,
 	request func(id uint64) wire.Message,
 ) (m wire.Message, sent bool, err error) {
-	response := make(chan wire.Message, 1)
+	w, ok := rc.idleWaits.Get().(*responseWait)
+	if ok {
+		w.timeout.Reset(timeout)
+	} else {
+		w = &responseWait{response: make(chan wire.Message, 1), timeout: time.NewTimer(timeout)}
+	}
 	rc.mu.Lock()
 	rc.lastID++
-	id := rc.lastID
-	rc.pending[id] = response
+	id, hasOthers := rc.lastID, len(rc.pending) > 0
+	rc.pending[id] = w.response
 	rc.mu.Unlock()
 	defer rc.removePending(id)
 	if err := rc.out.put(request(id)); err != nil {
 		return nil, false, err
 	}
-	rc.out.flush(false)
+	rc.out.flush(hasOthers)
 	select {
-	case m = <-response:
+	case m = <-w.response:
+		w.timeout.Stop()
+		rc.idleWaits.Put(w) // in the other cases, a late response can still arrive in w
 		return m, true, nil
+	case <-w.timeout.C:
+		return nil, true, errTimeout
 	case <-rc.broken:
 		return nil, true, errConnLost
+	case <-rc.c.untilClose(ctx).Done():
+		return nil, true, ErrClosed
 	case <-ctx.Done():
 		return nil, true, context.Cause(ctx)
 	}
@@ -259,20 +282,28 @@ type rpc struct {
 // invoke sends req and retries it, possibly on other nodes, until it gets a response, is rejected
 // permanently, or ctx is canceled.
 func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
-	ctx, cancel := c.cancelOnClose(ctx)
-	defer cancel()
 	err := contextError(ctx)
+	if err == nil && c.untilClose(ctx).Err() != nil {
+		err = ErrClosed
+	}
 	if err == nil && !req.mayOvertake {
 		err = c.followReleases(ctx, c.releases.mark())
 	}
 	if err != nil {
 		return nil, (&Error{Known: true, Err: err}).withOp(req.op, req.name)
 	}
-	for {
-		m, wait := c.attempt(ctx, req)
-		if m != nil {
-			return m, nil
-		}
+	m, wait := c.attempt(ctx, req)
+	if m != nil {
+		return m, nil
+	}
+	return c.retry(ctx, req, wait)
+}
+
+// retry implements invoke after a failed attempt, whose node has requested the given delay.
+func (c *Client) retry(ctx context.Context, req *rpc, wait time.Duration) (m wire.Message, _ error) {
+	ctx, cancel := c.cancelOnClose(ctx)
+	defer cancel()
+	for m == nil {
 		if connErr := (*connectError)(nil); req.isPermanent() || (errors.As(req.err, &connErr) && connErr.rejected) {
 			return nil, req.finalError(nil)
 		}
@@ -286,7 +317,9 @@ func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
 			e.Err = c.dir.withDiskStall(context.Cause(ctx), e.Err)
 			return nil, e
 		}
+		m, wait = c.attempt(ctx, req)
 	}
+	return m, nil
 }
 
 // attempt sends req once. If it fails, attempt returns a nil message and the delay that the node
@@ -301,17 +334,15 @@ func (c *Client) attempt(ctx context.Context, req *rpc) (m wire.Message, wait ti
 	if req.timeout != 0 { // allow at least two round trips, or every attempt would time out
 		timeout = min(timeout, max(req.timeout, 2*rc.rtt))
 	}
-	attemptCtx, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)
-	defer cancel()
 	if req.onSend != nil {
 		req.onSend(c.clock.Now())
 	}
-	m, sent, err := rc.roundTrip(attemptCtx, req.request)
+	m, sent, err := rc.roundTrip(ctx, timeout, req.request)
 	if err != nil {
 		req.err = err
 		req.nodeErr = nil
 		req.outcomeUnknown = req.outcomeUnknown || sent
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && !errors.Is(err, ErrClosed) {
 			c.pool.drain(rc)
 		}
 		if req.timeout != 0 && errors.Is(err, errTimeout) {
