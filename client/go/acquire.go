@@ -5,11 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
-
-	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/client/go/internal/work"
 	"github.com/lockd/lockd/internal/clientcore"
@@ -99,7 +95,11 @@ func (req *acquireRequest) init(c *Client, names []string, wait time.Duration, o
 	for _, opt := range opts {
 		opt(req)
 	}
-	if err := req.validate(c); err != nil {
+	err := req.validate(c)
+	if err == nil && len(opts) > 0 {
+		err = firstError(req.checkOptions(), req.validateJob())
+	}
+	if err != nil {
 		name := ""
 		if len(names) > 0 {
 			name = names[0]
@@ -161,7 +161,7 @@ func (req *acquireRequest) validate(c *Client) error {
 	case req.session != nil && req.session.c != c:
 		return fmt.Errorf("%w: the session passed to InSession belongs to another client", ErrInvalid)
 	}
-	return firstError(req.checkOptions(), req.validateJob())
+	return nil
 }
 
 func tooLongError(field string, n, limit int) error {
@@ -204,13 +204,18 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	}
 	req.externalLeaseID, req.metered = isLease && hasExternalLeaseID(ctx), c.telemetry.hold.Enabled(ctx)
 	call := newAcquireCall(req)
-	stopObserving := c.observeQueue(ctx, req, call, span)
+	if msg.Wait != 0 && (req.onQueued != nil || span.IsRecording()) {
+		call.observer = new(queueObserver)
+	}
 	call = c.acquireInOrder(ctx, call)
 	r := &call.result
 	hasHooks := req.onQueued != nil || msg.Trace != nil || req.metered
 	leaseWasValid := hasHooks && isLease && c.clock.Now() < r.firstSent+leaseValidity(msg.LeaseTTL)
-	linkToBlockers(span, call.blockedBy, stopObserving())
-	c.telemetry.endWait(ctx, span, req, c.clock.Monotonic()-start, r)
+	if call.observer != nil {
+		call.observer.stop()
+		describeQueue(span, call.blockedBy, call.observer)
+	}
+	c.telemetry.endWait(ctx, span, req, start, r)
 	if r.lock != nil {
 		c.telemetry.startHold(r.lock)
 	}
@@ -242,48 +247,6 @@ func (req *acquireRequest) coreOp(call *pendingCall) clientcore.Op {
 		op.Wait = msg.Wait
 	}
 	return op
-}
-
-// observeQueue reports the request's queue position and the current holders to the OnQueued
-// callback, if that or the trace span is in use. The returned function stops the reporting
-// goroutine, waits for it to exit, and returns those holders.
-func (c *Client) observeQueue(
-	ctx context.Context,
-	req *acquireRequest,
-	call *pendingCall,
-	span trace.Span,
-) (stop func() []Holder) {
-	if req.msg.Wait == 0 || (req.onQueued == nil && !span.IsRecording()) {
-		return func() []Holder { return nil }
-	}
-	call.queued = make(chan uint64, 1)
-	ctx, cancel := context.WithCancel(ctx)
-	var holders []Holder
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		var ahead uint64
-		select {
-		case ahead = <-call.queued:
-		case <-ctx.Done():
-			return
-		}
-		span.SetAttributes(attribute.Int64("lockd.queue.ahead", int64(ahead)))
-		// Use a linearizable read, because a stale read could miss the hold that blocks this
-		// request.
-		info, err := c.Get(ctx, req.msg.Names[0], Limit(10))
-		if err != nil {
-			info = LockInfo{} // report the position without the holders
-		}
-		holders = slices.Clone(info.Holders)
-		if req.onQueued != nil && ctx.Err() == nil {
-			req.onQueued(QueueInfo{Ahead: int(ahead), Holders: info.Holders})
-		}
-	})
-	return func() []Holder {
-		cancel()
-		wg.Wait()
-		return holders
-	}
 }
 
 // WithLock acquires the named lock, calls fn, and releases the lock when fn returns or panics. The

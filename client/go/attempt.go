@@ -173,8 +173,7 @@ func notifyQueued(call *pendingCall, ahead uint64) {
 	if req := call.acquire; req != nil && req.msg.Mode == ModeShared {
 		call.done.nudge() // see checkQueuedReader
 	}
-	select {
-	case call.queued <- ahead:
-	default:
+	if call.observer != nil && call.observer.position.CompareAndSwap(0, ahead+1) {
+		call.done.nudge()
 	}
 }

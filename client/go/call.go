@@ -20,15 +20,13 @@ const (
 )
 
 // A pendingCall tracks one session operation until its result is delivered. Once the call is
-// started, all fields except done and queued are guarded by the driver's mutex.
+// started, all fields except done and observer are guarded by the driver's mutex.
 type pendingCall struct {
 	op, name string
 	done     completion // complete when result is set
 	result   result
 
-	// queued receives the number of waiters ahead when the request is queued. It has a buffer of
-	// one, or is nil if the position is not needed.
-	queued chan uint64
+	observer *queueObserver // nil if the queue position is not needed
 
 	// acquire is the request, or nil if the call does not acquire a hold. The session header of its
 	// message is filled in for each attempt.
@@ -146,6 +144,9 @@ func (s *Session) await(ctx context.Context, call *pendingCall) *result {
 		}
 		if call.acquire == nil {
 			continue
+		}
+		if call.observer != nil {
+			call.observer.start(ctx, call.acquire)
 		}
 		// The call was nudged, for the checks that need the caller's stack.
 		if err := firstError(s.c.checkAdmission(ctx, call.acquire), s.checkQueuedReader(call)); err != nil {

@@ -8,6 +8,10 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -27,6 +31,8 @@ func serveGrants(conn net.Conn) {
 			reply = wire.Reply{ID: m.ID, Outcome: wire.Outcome{Code: wire.Granted, Token: m.ID}}
 		case *wire.Release:
 			reply = wire.Reply{ID: m.ID, Outcome: wire.Outcome{Code: wire.OK}}
+		case *wire.ReleaseLease:
+			reply = wire.Reply{ID: m.ID, Outcome: wire.Outcome{Code: wire.OK}}
 		default:
 			reply = wire.Reply{ID: requestID(m), Index: 1, Outcome: wire.Outcome{Code: wire.OK}}
 		}
@@ -36,35 +42,51 @@ func serveGrants(conn net.Conn) {
 	}
 }
 
-// TestLockAllocations limits the allocations of a lock and unlock. The count includes the
-// allocations of serveGrants.
-func TestLockAllocations(t *testing.T) {
-	const maxAllocations = 16
-	synctest.Test(t, func(t *testing.T) {
-		var nodes sync.WaitGroup
-		defer nodes.Wait()
-		c := mustGet[*client.Client](t)(client.New(client.Config{
-			Endpoints: []string{"127.0.0.1:1"},
-			Dial: func(context.Context, string) (net.Conn, error) {
-				clientEnd, nodeEnd := net.Pipe()
-				nodes.Go(func() { serveGrants(nodeEnd) })
-				return unlimitedConn{clientEnd}, nil
-			},
-		}))
-		got := testing.AllocsPerRun(200, func() {
-			l, err := c.Lock(t.Context(), "name")
-			if err == nil {
-				err = l.Unlock(t.Context())
-			}
-			if err != nil {
-				t.Error(err)
-			}
-		})
-		if got > maxAllocations {
-			t.Errorf("a lock and unlock made %v allocations, want at most %d", got, maxAllocations)
+// TestAllocations limits the allocations of an acquire and its release. The counts include the
+// allocations of serveGrants and of the OpenTelemetry SDK.
+func TestAllocations(t *testing.T) {
+	lock := func(ctx context.Context, c *client.Client) error {
+		l, err := c.Lock(ctx, "name")
+		if err != nil {
+			return err
 		}
-		must(t, c.Close(t.Context()))
-	})
+		return l.Unlock(ctx)
+	}
+	lease := func(ctx context.Context, c *client.Client) error {
+		l, err := c.TryLease(ctx, "name", time.Minute)
+		if err != nil {
+			return err
+		}
+		return l.Release(ctx)
+	}
+	for _, test := range []struct {
+		name    string
+		tracers trace.TracerProvider
+		pair    func(context.Context, *client.Client) error
+		limit   float64
+	}{
+		{"lock", nil, lock, 16},
+		{"traced lock", sdktrace.NewTracerProvider(), lock, 44},
+		{"lease", nil, lease, 30},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var nodes sync.WaitGroup
+			defer nodes.Wait()
+			c := mustGet[*client.Client](t)(client.New(client.Config{
+				Endpoints:      []string{"127.0.0.1:1"},
+				TracerProvider: test.tracers,
+				Dial: func(context.Context, string) (net.Conn, error) {
+					clientEnd, nodeEnd := net.Pipe()
+					nodes.Go(func() { serveGrants(nodeEnd) })
+					return unlimitedConn{clientEnd}, nil
+				},
+			}))
+			if got := testing.AllocsPerRun(200, func() { must(t, test.pair(t.Context(), c)) }); got > test.limit {
+				t.Errorf("%s: got %v allocations per pair, want at most %v", test.name, got, test.limit)
+			}
+			must(t, c.Close(t.Context()))
+		})
+	}
 }
 
 // An unlimitedConn accepts every direct write in full, like a socket with free buffer space.

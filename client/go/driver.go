@@ -359,6 +359,7 @@ func (d *driver) awaitOpen(call *pendingCall) {
 
 func (d *driver) handleOpened(ref clientcore.Ref) {
 	d.instance.id, d.instance.ref = publicID(ref), ref
+	d.instance.idText = d.instance.id.String()
 	close(d.instance.opened)
 	d.connectErr = nil
 	for _, call := range d.openWaiters {

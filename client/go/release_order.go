@@ -145,7 +145,7 @@ func (c *Client) acquireInOrder(ctx context.Context, call *pendingCall) *pending
 		}
 	}
 	next := newAcquireCall(new(original))
-	next.acquire.msg.Owner, next.queued = s.lastOwner.Add(1), call.queued
+	next.acquire.msg.Owner, next.observer = s.lastOwner.Add(1), call.observer
 	if err != nil {
 		next.fail(&Error{Known: r.lock == nil, Err: err})
 		return next

@@ -130,9 +130,13 @@ func (q *sendQueue) endWrite(b []byte, n int, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.writing, q.err = false, err
-	if n < len(b) {
+	switch {
+	case n < len(b):
 		q.partial = b[n:]
-	} else if cap(b) <= maxSpareBytes {
+	case cap(b) > maxSpareBytes:
+	case q.normal == nil: // the other buffer stays available for the frames that arrive during a write
+		q.normal = b[:0]
+	default:
 		q.spare = b[:0]
 	}
 }

@@ -89,6 +89,7 @@ type Session struct {
 // other goroutines read without the driver's mutex.
 type sessionInstance struct {
 	id     SessionID     // set before opened is closed
+	idText string        // id as a string; set with id
 	ref    wire.Ref      // contains the private ID; set with id
 	opened chan struct{} // closed when the cluster has opened the session
 	until  atomic.Int64  // validity deadline, in client time

@@ -25,6 +25,7 @@ const (
 	outcomeAcquired    = "acquired"
 	outcomeNotAcquired = "not_acquired"
 	outcomeError       = "error"
+	outcomeMove        = "move"
 )
 
 // telemetry records the client's metrics and spans. Lock names appear only in spans, because their
@@ -94,52 +95,43 @@ func (t *telemetry) startWait(
 		return ctx, noSpan
 	}
 	ctx, span := t.tracer.Start(ctx, "lockd.lock.wait", t.waitSpanOpts...)
-	switch {
-	case span.IsRecording():
-		span.SetAttributes(append(nameAttributes(req.msg.Names),
-			attribute.String("lockd.lock.mode", req.msg.Mode.String()))...)
-	case t.global != nil && !span.SpanContext().IsValid():
+	if t.global != nil && !span.IsRecording() && !span.SpanContext().IsValid() {
 		t.untracedUntil.Store(int64(now + untracedPeriod))
 	}
 	return ctx, span
 }
 
-// endWait ends the span and records the wait time. ErrNotAcquired does not mark the span as failed,
-// unless the request was rejected because of a deadlock.
-func (t *telemetry) endWait(
-	ctx context.Context,
-	span trace.Span,
-	req *acquireRequest,
-	elapsed time.Duration,
-	r *result,
-) {
+// endWait ends the span and records the wait since start, a monotonic time. ErrNotAcquired does not
+// mark the span as failed, unless the request was rejected because of a deadlock.
+func (t *telemetry) endWait(ctx context.Context, span trace.Span, req *acquireRequest, start time.Duration, r *result) {
 	defer span.End()
-	if req.op == opShards && r.outcome != nil {
-		span.SetAttributes(attribute.String("lockd.outcome", "move"),
-			attribute.Int64("lockd.token", int64(r.outcome.Token)))
-		return
-	}
 	outcome, metricOpts := outcomeAcquired, t.acquired
 	switch {
+	case r.err == nil && req.op == opShards && r.outcome != nil:
+		outcome = outcomeMove
+	case r.err == nil:
 	case errors.Is(r.err, ErrNotAcquired) && !errors.Is(r.err, ErrDeadlock):
 		outcome, metricOpts = outcomeNotAcquired, t.notAcquired
-	case r.err != nil:
+	default:
 		outcome = outcomeError
 		metricOpts = markFailed(span, waitErrorType(r.err), r.err.Error(), attribute.String("lockd.outcome", outcome))
 	}
-	t.wait.Record(ctx, elapsed.Seconds(), metricOpts...)
+	if outcome != outcomeMove && t.wait.Enabled(ctx) {
+		t.wait.Record(ctx, (req.session.c.clock.Monotonic() - start).Seconds(), metricOpts...)
+	}
 	if !span.IsRecording() {
 		return
 	}
-	span.SetAttributes(attribute.String("lockd.outcome", outcome))
+	// One call sets all attributes, because each call makes the SDK grow its list.
+	attrs := append(requestAttributes(req, 4), attribute.String("lockd.outcome", outcome))
 	if r.err == nil {
 		token, previous := r.grant()
-		span.SetAttributes(
-			attribute.Int64("lockd.token", int64(token)),
-			attribute.String("lockd.session.id", req.session.ID().String()),
-			attribute.String("lockd.previous", previous.How.String()),
-		)
+		attrs = append(attrs, attribute.Int64("lockd.token", int64(token)))
+		if outcome == outcomeAcquired {
+			attrs = append(attrs, req.session.idAttribute(), attribute.String("lockd.previous", previous.How.String()))
+		}
 	}
+	span.SetAttributes(attrs...)
 }
 
 // markFailed gives span an error status and an error.type. It returns the options that add the
@@ -166,17 +158,21 @@ func waitErrorType(err error) string {
 	return "canceled"
 }
 
-// linkToBlockers links the span of a queued request to the holds for which it waited. The node
-// lists them with the final outcome. Without that list, for example after a cancellation, the links
-// point to the requests of the holders at the start of the wait.
-func linkToBlockers(span trace.Span, blockers []wire.Blocker, holders []Holder) {
+// describeQueue adds the position of a queued request to its span, and links that to the holds for
+// which the request waited. The node lists them with the final outcome. Without that list, for
+// example after a cancellation, the links point to the requests of the holders at the start of the
+// wait.
+func describeQueue(span trace.Span, blockers []wire.Blocker, o *queueObserver) {
 	if !span.IsRecording() {
 		return
 	}
+	if position := o.position.Load(); position > 0 {
+		span.SetAttributes(attribute.Int64("lockd.queue.ahead", int64(position-1)))
+	}
 	hasShares := len(blockers) > 0 // a share is zero if cluster time did not advance
 	if !hasShares {
-		for i := range holders {
-			h := &holders[i]
+		for i := range o.holders {
+			h := &o.holders[i]
 			blockers = append(blockers, wire.Blocker{Token: h.Token, Trace: wire.MetadataTrace(h.Metadata)})
 		}
 	}
@@ -193,13 +189,23 @@ func linkToBlockers(span trace.Span, blockers []wire.Blocker, holders []Holder) 
 	}
 }
 
-// nameAttributes returns the attributes that identify the locks of a request.
-func nameAttributes(names []string) []attribute.KeyValue {
-	attrs := []attribute.KeyValue{attribute.String("lockd.lock.name", names[0])}
+// requestAttributes returns the attributes that identify the locks of a request, with capacity for
+// extra more.
+func requestAttributes(req *acquireRequest, extra int) []attribute.KeyValue {
+	names := req.msg.Names
+	attrs := append(make([]attribute.KeyValue, 0, 2+extra), attribute.String("lockd.lock.name", names[0]))
 	if len(names) > 1 {
 		attrs = append(attrs, attribute.StringSlice("lockd.lock.names", names))
 	}
-	return attrs
+	return append(attrs, attribute.String("lockd.lock.mode", req.msg.Mode.String()))
+}
+
+// idAttribute returns the attribute with the text of [Session.ID].
+func (s *Session) idAttribute() attribute.KeyValue {
+	if inst := s.currentInstance(); isClosed(inst.opened) {
+		return attribute.String("lockd.session.id", inst.idText)
+	}
+	return attribute.String("lockd.session.id", SessionID{}.String())
 }
 
 // A holdSpan is the span that lasts from a grant until the end of the hold.
@@ -220,20 +226,19 @@ func (t *telemetry) startHold(l *Lock) *holdSpan {
 	}
 	l.startSpan.Do(func() {
 		ctx := l.req.callerCtx
-		hasCallerSpan := trace.SpanContextFromContext(ctx).IsValid()
-		if !hasCallerSpan {
-			ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.req.msg.Trace).WithRemote(false))
-		}
 		parent := encodeTrace(ctx)
+		hasCallerSpan := parent != nil
+		if !hasCallerSpan {
+			parent = l.req.msg.Trace
+			ctx = trace.ContextWithSpanContext(ctx, decodeTrace(parent).WithRemote(false))
+		}
 		ctx, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
 		isLeader := l.req.isStandingRole()
 		started := &holdSpan{Span: span, parent: parent, isParent: hasCallerSpan || !isLeader}
 		if span.IsRecording() {
 			started.encoded = encodeTrace(ctx)
-			span.SetAttributes(append(nameAttributes(l.req.msg.Names),
-				attribute.String("lockd.lock.mode", l.req.msg.Mode.String()),
-				attribute.Int64("lockd.token", int64(l.token)),
-				attribute.String("lockd.session.id", l.session.ID().String()))...)
+			span.SetAttributes(append(requestAttributes(l.req, 2),
+				attribute.Int64("lockd.token", int64(l.token)), l.session.idAttribute())...)
 		}
 		l.span.Store(started)
 	})
