@@ -20,22 +20,25 @@ type enclosingHold struct {
 	inContext bool  // the request's context derives from that of the hold
 }
 
-// enclosingHolds returns the holds of ctx, innermost first, and then those whose function the
-// calling goroutine runs. It omits holds of another kind, for which the cluster rejects req.
+// overlaps reports whether the hold that other has requested has one of the names of req. It ignores
+// a hold of another kind, for which the cluster rejects req.
+func (req *acquireRequest) overlaps(other *acquireRequest) bool {
+	return other != nil && other.session.c == req.session.c &&
+		(other.msg.Mode == ModeSlot) == (req.msg.Mode == ModeSlot) &&
+		slices.ContainsFunc(other.msg.Names, func(name string) bool { return slices.Contains(req.msg.Names, name) })
+}
+
+// contextHolds returns the enclosing holds of ctx, innermost first.
 //
 // A detached context shows that its user may outlive the function or the lease, so only a re-entry
 // counts it as nested.
-func (c *Client) enclosingHolds(ctx context.Context, req *acquireRequest) (holds []enclosingHold) {
-	isRelevant := func(other *acquireRequest) bool {
-		return other != nil && other.session.c == c && (other.msg.Mode == ModeSlot) == (req.msg.Mode == ModeSlot) &&
-			slices.ContainsFunc(other.msg.Names, func(name string) bool { return slices.Contains(req.msg.Names, name) })
-	}
+func contextHolds(ctx context.Context, req *acquireRequest) (holds []enclosingHold) {
 	for h, ok := ctx.Value(holdKey{}).(holdInfo); ok; h, ok = h.parent.Value(holdKey{}).(holdInfo) {
 		hold := enclosingHold{lock: h.lock, inContext: true}
 		switch {
-		case h.lock != nil && isRelevant(h.lock.req) && h.lock.isHeld():
+		case h.lock != nil && req.overlaps(h.lock.req) && h.lock.isHeld():
 			hold.req = h.lock.req
-		case h.lease != nil && isRelevant(h.lease.req) && h.lease.Err() == nil:
+		case h.lease != nil && req.overlaps(h.lease.req) && h.lease.Err() == nil:
 			hold.req = h.lease.req
 		default:
 			continue
@@ -46,12 +49,17 @@ func (c *Client) enclosingHolds(ctx context.Context, req *acquireRequest) (holds
 		}
 		holds = append(holds, hold)
 	}
+	return holds
+}
+
+// appendBlockHolds appends the other enclosing holds whose function the calling goroutine runs.
+func (c *Client) appendBlockHolds(holds []enclosingHold, req *acquireRequest) []enclosingHold {
 	if !c.blocks.mayEnclose(req) {
 		return holds
 	}
 	for _, l := range c.blocks.enclosing(req.msg.Names) {
 		isListed := slices.ContainsFunc(holds, func(h enclosingHold) bool { return h.lock == l })
-		if !isListed && isRelevant(l.req) && l.isHeld() {
+		if !isListed && req.overlaps(l.req) && l.isHeld() {
 			holds = append(holds, enclosingHold{req: l.req, lock: l})
 		}
 	}
@@ -65,13 +73,17 @@ func (c *Client) acquire(ctx context.Context, req *acquireRequest) *result {
 	if err := c.checkAdmission(ctx, req); err != nil {
 		return &result{err: &Error{Op: req.op, Name: req.msg.Names[0], Known: true, Err: err}}
 	}
-	holds := c.enclosingHolds(ctx, req)
 	// A re-entry goes to the innermost lock. A reader is also rejected under the context of its own
 	// shared lock, so that the error does not depend on whether a writer is waiting.
-	i := slices.IndexFunc(holds, func(h enclosingHold) bool {
-		return h.lock != nil && h.req.session == req.session && (h.inContext || req.msg.Reentrant)
-	})
-	if i >= 0 && req.msg.Mode != ModeSlot {
+	isReentered := func(h enclosingHold) bool {
+		return h.lock != nil && h.req.session == req.session && (h.inContext || req.msg.Reentrant) &&
+			req.msg.Mode != ModeSlot
+	}
+	holds := contextHolds(ctx, req)
+	if !slices.ContainsFunc(holds, isReentered) { // inspecting the stack is slow
+		holds = c.appendBlockHolds(holds, req)
+	}
+	if i := slices.IndexFunc(holds, isReentered); i >= 0 {
 		if r, ok := c.reenter(ctx, req, holds[i].lock); ok {
 			return r
 		}

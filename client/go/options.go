@@ -198,7 +198,7 @@ type acquireRequest struct {
 	inBackground  bool            // Unlock does not wait for the cluster
 	hasFunction   bool            // the client runs the work, and therefore sees its end
 	isTry         bool            // the call never waits
-	detachedFrom  *holdInfo       // a hold of the context that the request queues behind; see enclosingHolds
+	detachedFrom  *holdInfo       // a hold of the context that the request queues behind; see contextHolds
 	hasTimeout    bool
 	hasLimit      bool // the AtMost option was used
 	timeout       time.Duration
