@@ -248,7 +248,7 @@ func newDeadlockError(cycle []wire.DeadlockStep) *DeadlockError {
 	e := &DeadlockError{}
 	for _, w := range cycle {
 		e.Cycle = append(e.Cycle,
-			DeadlockStep{Person: decodePerson(w.Metadata), Session: SessionID(w.Session.Public()), Name: w.Name})
+			DeadlockStep{Person: decodeDescription(w.Metadata).person(), Session: SessionID(w.Session.Public()), Name: w.Name})
 	}
 	return e
 }

@@ -83,7 +83,7 @@ func (l *Leadership) Resign(ctx context.Context) error { return l.Unlock(ctx) }
 
 // Leader returns the current leader of the named election, or [ErrNoLeader] if there is none.
 func (c *Client) Leader(ctx context.Context, name string, opts ...ReadOption) (Leader, error) {
-	info, err := c.Get(ctx, name, opts...)
+	info, err := c.Get(ctx, name, append([]ReadOption{Limit(1)}, opts...)...) // an exclusive hold is alone
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return Leader{}, err
 	}

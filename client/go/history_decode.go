@@ -61,7 +61,7 @@ func decodeParts(q *historyQuery, responses []historyResponse, now time.Time) []
 // decode converts a response. It applies the filters that a node without a durable history ignores.
 func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 	p := historyPart{
-		holds: make(map[pastHoldKey]HoldRecord), waits: make(map[failedWaitKey]FailedWait),
+		holds: make(map[pastHoldKey]HoldRecord, len(r.reply.Holds)), waits: make(map[failedWaitKey]FailedWait),
 		summaries: make(map[summaryKey]HistorySummary), index: r.reply.Index,
 	}
 	for _, period := range r.reply.Coverage {
@@ -97,9 +97,10 @@ func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 		}
 	}
 	for _, w := range failedWaits {
+		d := decodeDescription(w.Metadata)
 		p.waits[failedWaitKey{w.Name, w.Session.Index, w.Seq}] = FailedWait{
-			Person: decodePerson(w.Metadata), Name: w.Name, Session: SessionID(w.Session.Public()), Mode: w.Mode,
-			Origin: decodeOrigin(w.Metadata, w.Account), Outcome: w.Code.String(),
+			Person: d.person(), Name: w.Name, Session: SessionID(w.Session.Public()), Mode: w.Mode,
+			Origin: d.origin(w.Account), Outcome: w.Code.String(),
 			Began: r.timeOf(w.Period.FromAgo), Ended: r.timeOf(w.Period.ToAgo),
 		}
 	}
@@ -107,13 +108,14 @@ func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 }
 
 func (r *historyResponse) decodeHold(w *wire.HoldRecord) HoldRecord {
+	d := decodeDescription(w.Metadata)
 	hold := HoldRecord{
-		Person: decodePerson(w.Metadata), Token: w.Token, Session: SessionID(w.Session.Public()), Mode: w.Mode,
-		Began: r.timeOf(w.StartedAgo), How: w.EndReason, Name: w.Name, Origin: decodeOrigin(w.Metadata, w.Account),
+		Person: d.person(), Token: w.Token, Session: SessionID(w.Session.Public()), Mode: w.Mode,
+		Began: r.timeOf(w.StartedAgo), How: w.EndReason, Name: w.Name, Origin: d.origin(w.Account),
 		Waited: w.Waited, WaitKnown: w.WaitKnown || w.Waited > 0, BeganEstimated: w.StartEstimated,
 		Result: w.Result.After(w.EndReason), Liveness: w.Liveness, Retained: w.Retained, Worked: w.Worked,
 	}
-	if m, _ := wire.DecodeMetadata(w.Metadata); m.Finished { // a stored lease that expired by design
+	if d.Finished { // a stored lease that expired by design
 		hold.Result, hold.Retained = Result{}, true
 	}
 	if w.FreeIn > 0 {

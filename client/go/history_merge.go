@@ -80,20 +80,24 @@ func mergeHolds(parts []historyPart) []HoldRecord {
 		}
 	}
 	merged := slices.Grow([]HoldRecord(nil), len(versions))
-	for _, list := range versions {
+	for _, key := range slices.SortedFunc(maps.Keys(versions), pastHoldKey.compare) { // keys are cheap to move
+		list := versions[key]
 		hold := list[agreedVersion(list, func(r *HoldRecord) Period { return Period{r.Began, r.Ended} })]
 		for _, other := range list {
 			hold = combineHolds(hold, other)
 		}
 		merged = append(merged, hold)
 	}
-	slices.SortFunc(merged, compareGrants)
 	return merged
 }
 
-// compareGrants orders holds by the position of their grant in the log.
+// compare orders holds by the position of their grant in the log.
+func (k pastHoldKey) compare(other pastHoldKey) int {
+	return cmp.Or(cmp.Compare(k.token, other.token), strings.Compare(k.name, other.name))
+}
+
 func compareGrants(a, b HoldRecord) int {
-	return cmp.Or(cmp.Compare(a.Token, b.Token), strings.Compare(a.Name, b.Name))
+	return pastHoldKey{a.Name, a.Token}.compare(pastHoldKey{b.Name, b.Token})
 }
 
 // knowsEnded reports whether p shows that a current hold of a lagging node has ended and is not

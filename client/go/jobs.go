@@ -100,6 +100,7 @@ func (c *Client) listJobs(ctx context.Context, prefix string, allPages bool, opt
 			return JobTable{}, err
 		}
 		table.Now, table.Full = jobTime(r.Now), r.Full
+		table.Jobs = slices.Grow(table.Jobs, len(r.Jobs))
 		for i := range r.Jobs {
 			j := &r.Jobs[i]
 			table.Jobs = append(table.Jobs, Job{
@@ -119,8 +120,9 @@ func newJobRun(r *wire.JobRun) *JobRun {
 	if r.Token == 0 {
 		return nil
 	}
+	d := decodeDescription(r.Metadata)
 	return &JobRun{
-		Token: r.Token, Holder: decodePerson(r.Metadata), Origin: decodeOrigin(r.Metadata, r.Account),
+		Token: r.Token, Holder: d.person(), Origin: d.origin(r.Account),
 		Duration: r.Duration, Ended: jobTime(r.Ended), Result: r.Result,
 	}
 }

@@ -107,9 +107,10 @@ func (c *Client) ReadKey(ctx context.Context, name string, earlier []KeyUpdate, 
 	case r.Changed:
 		return KeyInfo{}, &Error{Op: opReadKey, Name: name, Known: true, Err: ErrNotHeld}
 	}
+	d := decodeDescription(r.Key.Metadata)
 	return KeyInfo{
 		KeyState: r.Key, Term: r.Term, Uptime: r.Uptime,
-		Identity: decodePerson(r.Key.Metadata).Identity, Program: decodeOrigin(r.Key.Metadata, "").Program,
+		Identity: d.Identity, Program: d.Program,
 	}, nil
 }
 

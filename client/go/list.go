@@ -59,7 +59,8 @@ func newSummary(l *wire.Summary) Summary {
 		HasHolder: l.Token != 0, IsPool: l.IsPool,
 	}
 	if s.HasHolder {
-		s.Holder, s.Origin = decodePerson(l.Metadata), decodeOrigin(l.Metadata, l.Account)
+		d := decodeDescription(l.Metadata)
+		s.Holder, s.Origin = d.person(), d.origin(l.Account)
 		s.Breaking, s.Liveness = l.Breaking, Liveness(l.Liveness)
 		s.Retained, s.Result = l.Retained, l.Result.After(l.Retained)
 	}
@@ -114,14 +115,15 @@ func newSessionInfo(s *wire.Session, clock time.Duration) SessionInfo {
 	if s.LocksListed {
 		locks = &SessionLocks{newSessionLocks(s.Holds, clock), newSessionLocks(s.Waits, clock), s.MoreLocks}
 	}
+	d := decodeDescription(s.Metadata)
 	return SessionInfo{
-		Person:   decodePerson(s.Metadata),
+		Person:   d.person(),
 		ID:       SessionID(s.Ref.Public()),
 		Index:    s.Ref.Index,
 		TTL:      s.TTL,
 		Grace:    s.Grace,
 		Metadata: s.Metadata,
-		Origin:   decodeOrigin(s.Metadata, s.Account),
+		Origin:   d.origin(s.Account),
 		Liveness: Liveness(s.Liveness),
 		Locks:    locks,
 	}

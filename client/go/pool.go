@@ -185,9 +185,10 @@ func (c *Client) Pool(ctx context.Context, name string, opts ...ReadOption) (Poo
 			return PoolInfo{}, &Error{Code: uint16(wire.NoPool), Op: opPool, Name: name, Known: true, Err: ErrNoPool}
 		}
 		info.PoolStatus = r.Pool
+		info.Items = slices.Grow(info.Items, len(r.Items))
 		for _, item := range r.Items {
 			info.Items = append(info.Items, Item{
-				Name: item.Name, State: item.State, Token: item.Token, Holder: decodePerson(item.Metadata),
+				Name: item.Name, State: item.State, Token: item.Token, Holder: decodeDescription(item.Metadata).person(),
 				Member: item.Member,
 			})
 		}

@@ -54,7 +54,7 @@ func (c *Client) Top(ctx context.Context, limit int) (Top, error) {
 			Granted: int(l.GrantCount),
 			Waiting: int(l.WaiterCount),
 			Held:    int(l.HolderCount),
-			Holder:  decodePerson(l.Metadata),
+			Holder:  decodeDescription(l.Metadata).person(),
 			HeldFor: l.HeldFor,
 		})
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -245,24 +246,24 @@ type Status struct {
 	Removed bool
 }
 
-// decodePerson decodes client metadata. It returns the zero Person if the metadata uses a custom
-// format, which the protocol allows.
-func decodePerson(metadata []byte) Person {
-	m, err := wire.DecodeMetadata(metadata)
-	if err != nil {
-		return Person{}
-	}
-	return Person{Identity: m.Identity, Host: m.Host, PID: int(m.PID)}
+// A description is decoded client metadata.
+type description wire.Metadata
+
+// decodeDescription returns the zero value if the metadata uses a custom format, which the protocol
+// allows.
+func decodeDescription(metadata []byte) description {
+	m, _ := wire.DecodeMetadata(metadata)
+	return description(m)
 }
 
-// decodeOrigin combines client metadata with the account that the cluster reported.
-func decodeOrigin(metadata []byte, account string) Origin {
-	m, err := wire.DecodeMetadata(metadata)
-	if err != nil {
-		return Origin{Account: account}
-	}
-	origin := Origin{Program: m.Program, Account: account, Candidate: m.Candidate}
-	if span := decodeTrace(m.Trace); span.HasTraceID() {
+func (d description) person() Person {
+	return Person{Identity: d.Identity, Host: d.Host, PID: int(d.PID)}
+}
+
+// origin combines d with the account that the cluster reported.
+func (d description) origin(account string) Origin {
+	origin := Origin{Program: d.Program, Account: account, Candidate: d.Candidate}
+	if span := decodeTrace(d.Trace); span.HasTraceID() {
 		origin.TraceID = span.TraceID().String()
 	}
 	return origin
@@ -286,9 +287,11 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 	if l.Pool.Name != "" {
 		info.Pool = new(l.Pool)
 	}
+	info.Holders, info.Waiters = slices.Grow(info.Holders, len(l.Holders)), slices.Grow(info.Waiters, len(l.Waiters))
 	for _, h := range l.Holders {
+		d := decodeDescription(h.Metadata)
 		holder := Holder{
-			Person:    decodePerson(h.Metadata),
+			Person:    d.person(),
 			Token:     h.Token,
 			Session:   SessionID(h.Session.Public()),
 			Owner:     h.Owner,
@@ -303,7 +306,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Worked:    h.Worked,
 			Value:     h.Value,
 			Metadata:  h.Metadata,
-			Origin:    decodeOrigin(h.Metadata, h.Account),
+			Origin:    d.origin(h.Account),
 			Liveness:  Liveness(h.Liveness),
 			Shards:    int(h.Shards),
 			PoolCount: int(h.PoolCount),
@@ -330,8 +333,9 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 		info.Holders = append(info.Holders, holder)
 	}
 	for _, w := range l.Waiters {
+		d := decodeDescription(w.Metadata)
 		waiter := Waiter{
-			Person:       decodePerson(w.Metadata),
+			Person:       d.person(),
 			Session:      SessionID(w.Session.Public()),
 			Owner:        w.Owner,
 			Mode:         w.Mode,
@@ -343,7 +347,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Count:        int(w.SlotCount),
 			SessionIndex: w.Session.Index,
 			Seq:          w.Seq,
-			Origin:       decodeOrigin(w.Metadata, w.Account),
+			Origin:       d.origin(w.Account),
 			Liveness:     Liveness(w.Liveness),
 		}
 		if w.Deadline != wire.Forever {

@@ -77,7 +77,7 @@ func newUsage(r *wire.StatusReply) *Usage {
 		for i := range b.Consumers {
 			u := &b.Consumers[i]
 			user := BudgetUser{
-				Person:  decodePerson(u.Metadata),
+				Person:  decodeDescription(u.Metadata).person(),
 				Session: SessionID(u.Session.Public()),
 				Prefix:  u.Prefix,
 				Used:    u.Used,

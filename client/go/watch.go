@@ -356,13 +356,14 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 	if w.syncing {
 		revision.Incarnation = wire.ID{} // a watch that resumes from here receives the snapshot again
 	}
+	d := decodeDescription(m.Metadata)
 	e := Event{
 		Kind:     m.Kind,
 		Name:     m.Name,
 		Revision: revision,
 		At:       w.epoch.Add(m.Clock),
 		Current:  m.Position == 0,
-		Person:   decodePerson(m.Metadata),
+		Person:   d.person(),
 		Session:  SessionID(m.Session.Public()),
 		Owner:    m.Owner,
 		Mode:     m.Mode,
@@ -376,7 +377,7 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 		By:       m.Operator,
 		Slots:    int(m.Slots),
 
-		Origin:    decodeOrigin(m.Metadata, m.Account),
+		Origin:    d.origin(m.Account),
 		ByAccount: m.OperatorAccount,
 	}
 	if m.BreakDeadline != 0 {
@@ -443,6 +444,6 @@ func (c *Client) isRetained(ctx context.Context, name string, leader Leader) boo
 	if leader.Token == 0 || leader.Session != (SessionID{}) {
 		return false
 	}
-	info, _ := c.Get(ctx, name)
+	info, _ := c.Get(ctx, name, Limit(1))
 	return len(info.Holders) > 0 && info.Holders[0].Token == leader.Token && info.Holders[0].Retained != EndUnknown
 }
