@@ -21,11 +21,12 @@ const (
 	maxPreviousHoldAge = 24 * time.Hour
 )
 
-// lookUpLock returns the state of a lock, or the zero value.
+// lookUpLock returns the state of a lock, or the zero value. By default, it lists at most one holder
+// and one waiter.
 func lookUpLock(ctx context.Context, cl *client.Client, name string, options ...client.ReadOption) client.LockInfo {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	info, _ := cl.Get(ctx, name, options...)
+	info, _ := cl.Get(ctx, name, append([]client.ReadOption{client.Limit(1)}, options...)...)
 	return info
 }
 

@@ -51,26 +51,23 @@ lockd leader scheduler --endpoint-slice scheduler`,
 }
 
 func runLeader(ctx context.Context, c *cmdContext) error {
-	args, err := c.Args("NAME")
+	name, err := c.nameArg()
 	if err != nil {
 		return err
 	}
-	if err := c.CheckLockNames(args[0]); err != nil {
-		return err
-	}
 	if c.Flags.IsSet("endpoint-slice") {
-		return c.routeToLeader(ctx, args[0], c.Flags.String("endpoint-slice"))
+		return c.routeToLeader(ctx, name, c.Flags.String("endpoint-slice"))
 	}
 	if c.Flags.Bool("follow") {
-		return c.followLeader(ctx, args[0])
+		return c.followLeader(ctx, name)
 	}
 	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
-		l, err := cl.Leader(ctx, args[0], c.readOptions()...)
+		l, err := cl.Leader(ctx, name, c.readOptions()...)
 		if errors.Is(err, client.ErrNoLeader) {
-			err = fmt.Errorf("election %q has no leader", args[0])
-			switch info := lookUpLock(ctx, cl, args[0], c.readOptions()...); {
+			err = fmt.Errorf("election %q has no leader", name)
+			switch info := lookUpLock(ctx, cl, name, c.readOptions()...); {
 			case info.Pool != nil:
-				err = errors.New(lockview.ItemHint(args[0]))
+				err = errors.New(lockview.ItemHint(name))
 			case apitypes.IsOnlyRetained(info):
 				err = fmt.Errorf("%w: %s", err, describeFinished(info.Holders[0]))
 			}

@@ -2,7 +2,6 @@ package inspectcmd
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"strings"
 
@@ -126,28 +125,29 @@ func runPoolSet(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		c.Infof("pool %q has %s", name, output.Plural(config.Count+len(config.Items), "item", "items"))
-		c.warnOfFormerItems(ctx, cl, name)
+		items := locktypes.PoolConfig{Count: uint32(config.Count), Items: config.Items}
+		c.warnOfFormerItems(ctx, cl, name, items.Size(), items.Item)
 		return nil
 	})
 }
 
 // warnOfFormerItems reports the held locks that are named like items of a pool, but are not in it.
-// An operator could otherwise retire a removed item that is still in use.
-func (c *cmdContext) warnOfFormerItems(ctx context.Context, cl *client.Client, pool string) {
+// An operator could otherwise retire a removed item that is still in use. The pool has size items,
+// whose names item returns.
+func (c *cmdContext) warnOfFormerItems(
+	ctx context.Context, cl *client.Client, pool string, size int, item func(int) string,
+) {
 	const maxListed = 5
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	info, err := cl.Pool(ctx, pool)
-	if err != nil && !errors.Is(err, client.ErrNoPool) {
-		return // the warning is advisory
+	isItem := make(map[string]bool, size)
+	for i := range size {
+		isItem[item(i)] = true
 	}
-	isItem := make(map[string]bool, len(info.Items))
-	for _, item := range info.Items {
-		isItem[locktypes.ItemLock(pool, item.Name)] = true
-	}
+	prefix := locktypes.ItemLock(pool, "")
 	var held []string
-	for l, err := range cl.List(ctx, locktypes.ItemLock(pool, "")) {
-		if err == nil && l.Held > 0 && !l.IsPool && !isItem[l.Name] {
+	for l, err := range cl.List(ctx, prefix) { // the warning is advisory, so errors are ignored
+		if err == nil && l.Held > 0 && !l.IsPool && !isItem[strings.TrimPrefix(l.Name, prefix)] {
 			held = append(held, l.Name)
 		}
 	}
@@ -198,7 +198,7 @@ func runPoolShow(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		defer c.warnOfFormerItems(ctx, cl, name)
+		defer c.warnOfFormerItems(ctx, cl, name, len(info.Items), func(i int) string { return info.Items[i].Name })
 		return lockview.PrintPool(&c.Printer, info, members)
 	})
 }
@@ -213,7 +213,7 @@ func runPoolDelete(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		c.Infof("deleted pool %q", name)
-		c.warnOfFormerItems(ctx, cl, name)
+		c.warnOfFormerItems(ctx, cl, name, 0, nil)
 		return nil
 	})
 }

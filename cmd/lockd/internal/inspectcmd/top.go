@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -116,30 +117,34 @@ func waitForQuit(ctx context.Context, keys *output.Keyboard, wait time.Duration)
 	return false
 }
 
-// describeTopHolders describes the holder of each lock. The report does not mark pools or the
-// holds of finished jobs, so it reads the locks from the node's local state.
+// describeTopHolders describes the holder of each lock. The reads run concurrently, so that they
+// take one round trip.
 func (c *cmdContext) describeTopHolders(ctx context.Context, cl *client.Client, t client.Top) []string {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
 	holders := make([]string, len(t.Locks))
+	var reads sync.WaitGroup
 	for i, l := range t.Locks {
-		info := lookUpLock(ctx, cl, l.Name, client.Stale(), client.Limit(1))
-		switch {
-		case info.Pool != nil:
-			holders[i] = apitypes.DescribePool(*info.Pool)
-		case l.Held > 0:
-			holders[i] = apitypes.DescribeHolders([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
-		}
-		if !apitypes.IsOnlyRetained(info) {
-			continue
-		}
-		h := info.Holders[0]
-		holders[i] = apitypes.DescribeHolderLiveness(h)
-		if c.isNarrowTerminal() && h.Result.Outcome != client.OutcomeUnknown {
-			holders[i] = fmt.Sprintf("%s, free in %s", h.Result.Outcome, textvalue.ApproxDuration(h.Left))
-		}
+		reads.Go(func() { holders[i] = c.describeTopHolder(l, lookUpLock(ctx, cl, l.Name, client.Stale())) })
 	}
+	reads.Wait()
 	return holders
+}
+
+// describeTopHolder describes the holder of l. It needs the lock's state, because the report does
+// not mark pools or the holds of finished jobs.
+func (c *cmdContext) describeTopHolder(l client.Contention, info client.LockInfo) string {
+	switch {
+	case apitypes.IsOnlyRetained(info):
+		h := info.Holders[0]
+		if c.isNarrowTerminal() && h.Result.Outcome != client.OutcomeUnknown {
+			return fmt.Sprintf("%s, free in %s", h.Result.Outcome, textvalue.ApproxDuration(h.Left))
+		}
+		return apitypes.DescribeHolderLiveness(h)
+	case info.Pool != nil:
+		return apitypes.DescribePool(*info.Pool)
+	case l.Held > 0:
+		return apitypes.DescribeHolders([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
+	}
+	return ""
 }
 
 // formatTop formats the report as a table of at most width columns.

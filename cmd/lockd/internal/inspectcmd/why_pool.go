@@ -20,7 +20,8 @@ func (c *cmdContext) lookUpShard(ctx context.Context, cl *client.Client, l clien
 		return lockview.Shard{}
 	}
 	// A listing omits hidden pools, whereas a read of a guessed name would be audited as a denial.
-	pools, _ := cl.Pools(ctx, "", c.readOptions()...)
+	firstSegment, _, _ := strings.Cut(l.Name, "/")
+	pools, _ := cl.Pools(ctx, firstSegment, c.readOptions()...)
 	for _, pool := range pools {
 		if !strings.HasPrefix(l.Name, locktypes.ItemLock(pool.Name, "")) {
 			continue

@@ -219,9 +219,9 @@ func holderToBreak(ctx context.Context, c *command.Context, cl *client.Client, n
 func waitForBreak(
 	ctx context.Context, c *command.Context, cl *client.Client, name string, h client.Holder, grace time.Duration,
 ) error {
-	const pollInterval = 200 * time.Millisecond
+	const minPause, maxPause = 5 * time.Millisecond, 200 * time.Millisecond
 	start := time.Now()
-	for {
+	for pause := minPause; ; pause = min(2*pause, maxPause) {
 		reqCtx, cancel := context.WithTimeout(ctx, c.Timeout())
 		check, err := cl.CheckToken(reqCtx, name, h.Token)
 		cancel()
@@ -240,7 +240,7 @@ func waitForBreak(
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(pollInterval):
+		case <-time.After(pause):
 		}
 	}
 }
@@ -250,7 +250,7 @@ func waitForBreak(
 func checkKeyExpires(ctx context.Context, c *command.Context, cl *client.Client, name string, token uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
-	info, err := cl.Get(ctx, name)
+	info, err := cl.Get(ctx, name, client.Limit(1))
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return err
 	}

@@ -66,7 +66,7 @@ func explainWrongKind(ctx context.Context, cl *client.Client, req *lockRequest, 
 	ctx, cancel := context.WithTimeout(ctx, diagnose.StatusTimeout)
 	defer cancel()
 	for _, name := range req.names {
-		if info, _ := cl.Get(ctx, name); info.Pool != nil { // after a failed read, err still applies
+		if info, _ := cl.Get(ctx, name, client.Limit(1)); info.Pool != nil { // after a failed read, err still applies
 			hint := "to acquire a free item, add --any; to acquire a specific one, use the name " +
 				textvalue.ShellQuote(name+"/ITEM")
 			if req.isElection {

@@ -32,7 +32,7 @@ func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, er
 		return cmp.Or(findObstacle(ctx, cl, req), err)
 	}
 	for _, name := range req.names {
-		info, getErr := cl.Get(ctx, name)
+		info, getErr := cl.Get(ctx, name, client.Limit(1))
 		if apitypes.IsOnlyRetained(info) {
 			return retainedError(req, info)
 		}

@@ -1,6 +1,7 @@
 package output
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -104,13 +105,14 @@ func (t *Table) Write(w io.Writer, width int) error {
 		widths[widestColumn]--
 		totalWidth--
 	}
-	var b strings.Builder
+	var text []byte
 	writeRow := func(row []string) {
-		var line strings.Builder
 		for i, cell := range row {
-			fmt.Fprintf(&line, "%-*s", widths[i]+ColumnGap, Truncate(Sanitize(cell), widths[i]))
+			cell = Truncate(Sanitize(cell), widths[i])
+			text = append(text, cell...)
+			text = append(text, strings.Repeat(" ", widths[i]+ColumnGap-utf8.RuneCountInString(cell))...)
 		}
-		b.WriteString(strings.TrimRight(line.String(), " ") + "\n")
+		text = append(bytes.TrimRight(text, " "), '\n')
 	}
 	header := make([]string, len(t.Header))
 	for i, h := range t.Header {
@@ -120,16 +122,16 @@ func (t *Table) Write(w io.Writer, width int) error {
 	for _, row := range t.Rows {
 		writeRow(row)
 	}
-	_, err := io.WriteString(w, b.String())
+	_, err := w.Write(text)
 	return err
 }
 
 // Truncate shortens s to width by cutting out the middle, because names tend to differ at the end.
 func Truncate(s string, width int) string {
-	runes := []rune(s)
-	if len(runes) <= width {
+	if utf8.RuneCountInString(s) <= width {
 		return s
 	}
+	runes := []rune(s)
 	prefixLen := (width - 1) / 2
 	return string(runes[:prefixLen]) + "…" + string(runes[len(runes)-(width-1-prefixLen):])
 }
