@@ -189,7 +189,7 @@ func validateName(name string) error {
 func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owner uint64) *result {
 	req.callerCtx = ctx
 	start := c.clock.Monotonic()
-	ctx, span := c.telemetry.startWait(ctx, req, start)
+	ctx, span := c.telemetry.startWait(ctx, start)
 	msg := &req.msg
 	msg.Owner, msg.Trace = owner, encodeTrace(ctx)
 	if token, held := TokenFrom(ctx); held && req.detachedFrom == nil {

@@ -248,7 +248,9 @@ func newDeadlockError(cycle []wire.DeadlockStep) *DeadlockError {
 	e := &DeadlockError{}
 	for _, w := range cycle {
 		e.Cycle = append(e.Cycle,
-			DeadlockStep{Person: decodeDescription(w.Metadata).person(), Session: SessionID(w.Session.Public()), Name: w.Name})
+			DeadlockStep{
+				Person: decodeDescription(w.Metadata).person(), Session: SessionID(w.Session.Public()), Name: w.Name,
+			})
 	}
 	return e
 }

@@ -188,8 +188,8 @@ func (c *Client) Pool(ctx context.Context, name string, opts ...ReadOption) (Poo
 		info.Items = slices.Grow(info.Items, len(r.Items))
 		for _, item := range r.Items {
 			info.Items = append(info.Items, Item{
-				Name: item.Name, State: item.State, Token: item.Token, Holder: decodeDescription(item.Metadata).person(),
-				Member: item.Member,
+				Name: item.Name, State: item.State, Token: item.Token, Member: item.Member,
+				Holder: decodeDescription(item.Metadata).person(),
 			})
 		}
 		if len(info.Items) >= int(r.Pool.Size) || len(r.Items) == 0 {

@@ -87,9 +87,7 @@ func newTelemetry(cfg *Config, queue *callQueue) (*telemetry, error) {
 }
 
 // startWait starts the span for an acquire request. Its now argument is the monotonic time.
-func (t *telemetry) startWait(
-	ctx context.Context, req *acquireRequest, now time.Duration,
-) (context.Context, trace.Span) {
+func (t *telemetry) startWait(ctx context.Context, now time.Duration) (context.Context, trace.Span) {
 	if int64(now) < t.untracedUntil.Load() && otel.GetTracerProvider() == t.global &&
 		!trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, noSpan

@@ -31,7 +31,7 @@ func TestSpansAreSkippedOnlyWhileTracingIsOff(t *testing.T) {
 	telemetry.tracer = tracer
 	check := func(ctx context.Context, situation string, now time.Duration, want bool) {
 		before := tracer.spans
-		telemetry.startWait(ctx, &acquireRequest{}, now)
+		telemetry.startWait(ctx, now)
 		if got := tracer.spans > before; got != want {
 			t.Errorf("%s: started a span = %v, want %v", situation, got, want)
 		}
