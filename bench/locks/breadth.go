@@ -25,7 +25,7 @@ const (
 
 // breadthScale is the scale of the breadth benchmark. Locks is the number of unrelated holds in the
 // large state, both in the worker and in the fixture.
-var breadthScale = scale{Window: 80 * time.Millisecond, Repeats: 3, Locks: 10_000}
+var breadthScale = scale{Window: 60 * time.Millisecond, Repeats: 3, Locks: 10_000}
 
 // configureBreadth selects the trials of the breadth benchmark. A zero window or number of locks
 // selects the default.
@@ -90,6 +90,9 @@ func measureBreadth(
 	if err := errors.Join(small.open(ctx, j), large.open(ctx, j)); err != nil {
 		return nil, err
 	}
+	if err := errors.Join(small.measureIdle(ctx, s), large.measureIdle(ctx, s)); err != nil {
+		return nil, err
+	}
 	m := metrics{}
 	for _, o := range selected {
 		samples, err := measureOperation(ctx, s, o, small, large)
@@ -138,7 +141,8 @@ type stage struct {
 	contenders int // tasks per lock of a contended operation
 
 	job     job
-	leader  string // client address of the leader
+	idle    float64 // CPU time of the servers per unit of time without operations
+	leader  string  // client address of the leader
 	holder  *fixtureClient
 	workers map[bool]*worker // keyed by job.Traced
 }
@@ -196,17 +200,40 @@ func (s *stage) worker(ctx context.Context, traced bool) (*worker, error) {
 	}
 	j := s.job
 	j.Traced = traced
-	w, _, err := startWorker(ctx, j)
+	w, initial, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	s.workers[traced] = w
+	s.workers[traced], s.job.Spans = w, initial.Spans
 	lanes := s.via.lanes
 	_, err = w.run(step{Operation: keepOperation, Lanes: lanes, Tasks: lanes, Count: s.holds / lanes})
 	return w, err
 }
 
-// measure runs an operation for one window and returns its mean cost.
+// measureIdle measures the servers' idle load once the worker has its unrelated holds. It takes the
+// lowest of several windows, because the setup causes work that ends later.
+func (s *stage) measureIdle(ctx context.Context, scale scale) error {
+	w, err := s.worker(ctx, false)
+	if err != nil {
+		return err
+	}
+	var loads []float64
+	for range scale.Repeats {
+		const windows = 4 // covers several heartbeats
+		start := time.Now()
+		before, beforeErr := s.readCounters(ctx, w)
+		sleepErr := rig.Sleep(ctx, windows*scale.Window)
+		after, err := s.readCounters(ctx, w)
+		if err := errors.Join(beforeErr, sleepErr, err); err != nil {
+			return err
+		}
+		loads = append(loads, (after.servers-before.servers)/micros(time.Since(start)))
+	}
+	s.idle = slices.Min(loads)
+	return nil
+}
+
+// measure runs an operation for one window and returns its mean cost without the idle load.
 func (s *stage) measure(ctx context.Context, o operation, lanes int, window time.Duration) (cost, error) {
 	w, err := s.worker(ctx, o.traced)
 	if err != nil {
@@ -220,14 +247,17 @@ func (s *stage) measure(ctx context.Context, o operation, lanes int, window time
 	if err != nil {
 		return cost{}, err
 	}
+	start := time.Now()
 	st, err := w.run(next)
+	idle := s.idle * micros(time.Since(start))
 	if err != nil {
 		return cost{}, err
 	}
 	after, err := s.readCounters(ctx, w)
-	count := total(st.Grants)
+	const minShare = 0.1 // keeps the cost positive if the operation does not use the servers
+	count, servers := total(st.Grants), after.servers-before.servers
 	return cost{
-		servers: (after.servers - before.servers) / count,
+		servers: max(servers-idle, minShare*servers) / count,
 		client:  (after.client - before.client + micros(st.ChildCPU)) / count,
 		entries: (after.entries - before.entries) / count,
 	}, err

@@ -20,6 +20,7 @@ type goClient struct {
 	*fixtureClient
 	fixture
 	config client.Config
+	replay *spanReplay
 }
 
 func goActions(ctx context.Context, j job) (actions, error) {
@@ -34,7 +35,7 @@ func goActions(ctx context.Context, j job) (actions, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := goClient{&fixtureClient{Client: connected}, j.Fixture, config}
+	c := goClient{&fixtureClient{Client: connected}, j.Fixture, config, &spanReplay{}}
 	all := c.lockActions(ctx)
 	for _, more := range []actions{c.leaseActions(ctx), c.readActions(ctx), c.watchActions(ctx), c.guardActions(ctx)} {
 		maps.Copy(all, more)
@@ -68,6 +69,7 @@ func (c goClient) lockActions(ctx context.Context) actions {
 		pairOperation:  pair,
 		"traced":       pair,
 		"handover":     pair,
+		"replayed":     func(l *lane) error { return c.pairAndReplay(ctx, l) },
 		"successor":    func(l *lane) error { return c.handOver(ctx, l.name) },
 		"block":        func(l *lane) error { return c.WithLock(ctx, l.name, noWork) },
 		"background":   func(l *lane) error { return c.pair(ctx, l.name, client.BackgroundRelease()) },

@@ -19,10 +19,24 @@ type lockInterface struct {
 // would otherwise cost ten times as much as the work of a pair.
 var lockInterfaces = []lockInterface{
 	{name: "go", connect: goActions, lanes: 32, maxTasks: 320},
+	{name: "python", language: pythonBreadth, lanes: 32, maxTasks: 320},
+	{name: "asyncio", language: pythonBreadth, lanes: 32, maxTasks: 320},
+	{name: "typescript", language: typescriptBreadth, lanes: 32, maxTasks: 320},
+	{name: "java", language: javaBreadth, lanes: 32, maxTasks: 320},
 	{name: "http", connect: httpActions, lanes: 32, maxTasks: 40}, // a caller may have 48 waiting requests
 	{name: "cli", connect: cliActions, lanes: 4, maxTasks: 20},
 	{name: "redis", connect: redisActions, viaGateway: true, lanes: 32},
 	{name: "kubernetes", connect: kubernetesActions, viaGateway: true, lanes: 32},
+}
+
+// interfaceByName returns the interface with the given name, or the zero value if there is none.
+func interfaceByName(name string) lockInterface {
+	for _, i := range lockInterfaces {
+		if i.name == name {
+			return i
+		}
+	}
+	return lockInterface{}
 }
 
 // operation is a unit of work that the breadth benchmark repeats. Each worker implements it under

@@ -29,7 +29,8 @@ func (c comparison) subject() string { return cmp.Or(c.variant, lockd.name) }
 // comparisons returns the comparisons whose trial or reference matches only, in the order of the
 // report. If only is nil, it returns all of them.
 func comparisons(s scale, only *regexp.Regexp) []comparison {
-	all := slices.Concat(speedComparisons(), costComparisons(s), languageComparisons(), networkComparisons())
+	all := slices.Concat(speedComparisons(), costComparisons(s), languageComparisons(), networkComparisons(),
+		httpComparisons(), tracingComparisons())
 	return slices.DeleteFunc(all, func(c comparison) bool {
 		return only != nil && !only.MatchString(c.trial) && !only.MatchString(c.reference)
 	})

@@ -173,11 +173,14 @@ func TestComparisonsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
 			"light: lockd; queue16: lockd etcd; idle: lockd etcd; held: lockd etcd; python: lockd redlock; " +
 			"python-asyncio: lockd redlock; typescript1: lockd redlock; typescript64: lockd redlock; " +
 			"java: lockd zookeeper zookeeper-tuned; network: lockd etcd redlock; network-go: lockd; " +
-			"network-python: lockd; network-typescript: lockd; names64: lockd nohistory; ",
+			"network-python: lockd; network-typescript: lockd; names64: lockd nohistory; " +
+			"http1: lockd etcd; http64: lockd etcd; tracing-go: lockd; tracing-python: lockd; " +
+			"tracing-typescript: lockd; ",
 		3: "pairs1: redlock lockd etcd limit; pairs64: gateway lockd etcd redlock; shared256: redlock lockd; " +
 			"light: ; queue16: etcd lockd; idle: ; held: ; python: redlock lockd; python-asyncio: redlock lockd; " +
 			"typescript1: redlock lockd; typescript64: redlock lockd; java: ; network: lockd etcd redlock; " +
-			"network-go: lockd; network-python: lockd; network-typescript: lockd; names64: nohistory lockd; ",
+			"network-go: lockd; network-python: lockd; network-typescript: lockd; names64: nohistory lockd; " +
+			"http1: etcd lockd; http64: etcd lockd; tracing-go: ; tracing-python: ; tracing-typescript: ; ",
 	} {
 		if got := schedule(p, round); got != want {
 			t.Errorf("round %d:\ngot  %s\nwant %s", round, got, want)
@@ -221,7 +224,7 @@ func TestPipeliningTrialsReportTheMetricsOfTheirComparisons(t *testing.T) {
 }
 
 func TestLanguageAndNetworkComparisonsAreMeasured(t *testing.T) {
-	for _, only := range []string{"^network(-go)?$", "python", "typescript(64|$)"} {
+	for _, only := range []string{"^network(-go)?$", "^(network-)?python", "^(network-)?typescript(64|$)", "http64"} {
 		t.Run(only, func(t *testing.T) {
 			t.Parallel()
 			p, _, err := parse([]string{"-chart", "unused", "-only", only, "-rounds", "1", "-dir", diskDir(t)})
@@ -248,8 +251,8 @@ func TestLanguageAndNetworkComparisonsAreMeasured(t *testing.T) {
 func TestMissingInterpreterIsReported(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	for _, l := range []*language{python, typescript, java} {
-		if _, _, err := l.install(t.Context(), "../..", t.TempDir()); !errors.Is(err, errNotInstalled) {
-			t.Errorf("%s: got error %v, want %v", l.name, err, errNotInstalled)
+		if _, _, err := l.install(t.Context(), l, "../..", t.TempDir()); !errors.Is(err, errNotInstalled) {
+			t.Errorf("%s: got error %v, want %v", l.script, err, errNotInstalled)
 		}
 	}
 }

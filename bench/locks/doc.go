@@ -19,6 +19,13 @@
 // The systems "zookeeper" and "zookeeper-tuned" support only the trial java, with Curator as the
 // client. It requires a JDK and Debian's libcurator-recipes-java, which includes the server.
 //
+// The trials http1 and http64 send JSON requests to the leader, over one keep-alive connection per
+// client. A client of etcd uses /v3/lock/lock and /v3/lock/unlock under a lease that it obtains once.
+//
+// The trials whose names start with "tracing" measure the CPU time that tracing adds to a client's
+// pair. The reference is the time that the same spans add to an untraced pair if the benchmark
+// records them with the OpenTelemetry SDK itself.
+//
 // The trials shards1000 and shards10000 balance that many shards among members with 100 shards each.
 //
 // A "pair" in the results is one acquire followed by its release.
@@ -47,7 +54,8 @@
 // unrelated holds, as many in the measured client, and 50 waiters, holders or names where the
 // operation meets them. A second cluster has ten times as many. Short windows of the operation in
 // both states alternate with windows of a plain pair, because the machine's speed drifts. The report
-// has the median of their ratios, with the most expensive operation first.
+// has the median of their ratios, with the most expensive operation first. Up to 32 operations are
+// in flight, so that they share wakeups and syncs, and the servers' idle load is subtracted.
 //
 // The flag -overload measures each system's capacity in a closed loop, and then offers multiples of
 // it at fixed arrival rates. Each cluster is limited to a quarter of a CPU, so that clients on the

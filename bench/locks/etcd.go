@@ -23,6 +23,7 @@ var etcd = system{
 	pprof:       func(n *rig.Node) string { return n.Client },
 	isLeader:    etcdIsLeader,
 	connect:     connectEtcd,
+	connectHTTP: connectEtcdJSON,
 
 	keepaliveInterval: etcdKeepaliveInterval,
 }

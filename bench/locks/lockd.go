@@ -20,6 +20,7 @@ var lockd = system{
 	pprof:       func(n *rig.Node) string { return n.HTTP },
 	isLeader:    lockdIsLeader,
 	connect:     connectLockd(client.PreferLeader, false),
+	connectHTTP: connectLockdHTTP,
 }
 
 // lockdOtherBuild runs the lockd-earlier binary from PATH, to compare the current build with

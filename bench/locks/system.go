@@ -38,6 +38,9 @@ type system struct {
 	// for idle sessions is used unchanged.
 	keepaliveInterval func(ttl time.Duration) time.Duration
 	connect           connectFunc
+	// connectHTTP opens a session through the HTTP API, which shares its address with pprof. It is
+	// nil if the system has no such API.
+	connectHTTP connectFunc
 }
 
 // connectFunc opens a session on a new connection.

@@ -69,7 +69,7 @@ var trials = []trial{
 }
 
 // optionalTrials run only if they are selected by name or needed for a comparison.
-var optionalTrials = slices.Concat(languageTrials, networkTrials, historyTrials, shardTrials)
+var optionalTrials = slices.Concat(languageTrials, networkTrials, historyTrials, shardTrials, httpTrials, tracingTrials)
 
 func pairsTrial(clients int) trialFunc {
 	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {

@@ -41,9 +41,11 @@ type job struct {
 	Profile    profile
 	Isolate    bool // run each process in its own scheduling group
 
-	Interface string  // name of the interface that the breadth workload uses
-	Fixture   fixture // state that the breadth workload finds in the cluster
-	Traced    bool    // the breadth workload records spans
+	Interface string          // name of the interface that the breadth workload uses
+	Fixture   fixture         // state that the breadth workload finds in the cluster
+	Traced    bool            // the breadth workload records spans
+	Spans     json.RawMessage // stats.Spans of a worker with tracing, for the operation "replayed"
+	OverHTTP  bool            // the sessions use the system's HTTP API at Endpoints
 
 	steps <-chan step // further input of a worker; closed at the end of the input
 }
@@ -61,7 +63,8 @@ type stats struct {
 	Grants          []uint64      // grants per closed loop
 	Attempts        []attempt
 	Timeline        timeline
-	Holding         *stats // second window of the idle workload
+	Holding         *stats          // second window of the idle workload
+	Spans           json.RawMessage // spans of one pair, in a format of the worker's own
 	LostSessions    int
 	HeldLocks       int
 	RSS             []int64 // each server's RSS with the locks held, in bytes

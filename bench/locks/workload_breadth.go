@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"syscall"
 	"time"
 )
@@ -79,11 +78,11 @@ func errorOf[T any](_ T, err error) error { return err }
 
 // runBreadth runs the steps that it receives, and reports the stats of each.
 func runBreadth(ctx context.Context, j job, report func(stats) error, _ <-chan struct{}) (stats, error) {
-	i := slices.IndexFunc(lockInterfaces, func(i lockInterface) bool { return i.name == j.Interface })
-	if i < 0 {
+	connect := interfaceByName(j.Interface).connect
+	if connect == nil {
 		return stats{}, fmt.Errorf("unknown interface %q", j.Interface)
 	}
-	all, err := lockInterfaces[i].connect(ctx, j)
+	all, err := connect(ctx, j)
 	if err != nil {
 		return stats{}, err
 	}

@@ -22,6 +22,9 @@ func connectAll(ctx context.Context, j job, pinned bool) ([]session, error) {
 	if err != nil {
 		return nil, err
 	}
+	if j.OverHTTP {
+		s.connect = s.connectHTTP
+	}
 	sessions := make([]session, j.Clients)
 	err = inParallel(ctx, concurrency, len(sessions), func(ctx context.Context, i int) (err error) {
 		first := i % len(j.Endpoints)
