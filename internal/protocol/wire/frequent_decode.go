@@ -39,6 +39,17 @@ func (m *Release) decodeFrom(body []byte) {
 	m.Options = readOptions(a.array())
 }
 
+func (m *ReleaseLease) decodeFrom(body []byte) {
+	a := readArray(&cursor{body: body})
+	m.ID = a.uint()
+	m.Trace = a.bytes()
+	m.Name = a.string()
+	m.Lease = a.id()
+	m.Token = a.uint()
+	m.After = a.duration()
+	m.Options = readOptions(a.array())
+}
+
 func (m *UpdateKeys) decodeFrom(body []byte) {
 	a := readArray(&cursor{body: body})
 	m.ID = a.uint()

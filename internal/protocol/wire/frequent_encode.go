@@ -46,6 +46,17 @@ func (m *Release) appendTo(b []byte) []byte {
 	return appendOptions(b, m.Options)
 }
 
+func (m *ReleaseLease) appendTo(b []byte) []byte {
+	b = appendStruct(b, 7)
+	b = appendUint(b, m.ID)
+	b = appendBytes(b, m.Trace)
+	b = appendString(b, m.Name)
+	b = appendBytes(b, m.Lease[:])
+	b = appendUint(b, m.Token)
+	b = appendDuration(b, m.After)
+	return appendOptions(b, m.Options)
+}
+
 func (m *UpdateKeys) appendTo(b []byte) []byte {
 	b = appendStruct(b, 6)
 	b = appendUint(b, m.ID)

@@ -31,7 +31,8 @@ var metadataSchema = schemaFor[Metadata]()
 
 // Encode returns the encoding of m. If a field is too long, the error names that field.
 func (m *Metadata) Encode() ([]byte, error) {
-	b := m.appendTo(nil)
+	const overhead = 24 // exceeds the size of the headers and the fixed fields
+	b := m.appendTo(make([]byte, 0, overhead+len(m.Identity)+len(m.Host)+len(m.Trace)+len(m.Program)))
 	if err := metadataSchema.validate(b, "Metadata"); err != nil {
 		return nil, err
 	}
