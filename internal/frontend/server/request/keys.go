@@ -43,9 +43,12 @@ func mayUpdateWithoutHold(key locktable.KeyState, identity *access.Identity, m w
 
 func convertUpdateKeys(m *wire.UpdateKeys) (CommandInfo, *locktable.UpdateKeys) {
 	info := sessionCommandInfo(m.ID, m.Trace, &m.Request, "")
-	cmd := &locktable.UpdateKeys{Request: toTableRequest(&m.Request), Metadata: m.Metadata, Guard: m.Guard}
+	cmd := &locktable.UpdateKeys{Request: toTableRequest(&m.Request), Guard: m.Guard}
 	for _, u := range m.Keys {
 		cmd.Keys = append(cmd.Keys, locktable.KeyUpdate(u))
+	}
+	if cmd.HasPut() { // other commands need it only for the audit log
+		cmd.Metadata = m.Metadata
 	}
 	if len(m.Keys) > 0 {
 		info.Name = m.Keys[0].Name
