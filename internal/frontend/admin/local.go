@@ -45,6 +45,10 @@ func hasForwardingHeader(r *http.Request) bool {
 // isForwardingHeader reports whether proxies add a header of this name. The patterns cover vendor
 // headers such as X-Real-IP, True-Client-IP, CF-Connecting-IP and X-Original-Forwarded-For.
 func isForwardingHeader(name string) bool {
+	switch name {
+	case "Accept", "Accept-Encoding", "Authorization", "Content-Length", "Content-Type", "User-Agent":
+		return false // most requests have only these, and the conversion below allocates
+	}
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
 	return name == "via" || name == "cdn-loop" || strings.Contains(name, "forwarded") ||
 		strings.HasSuffix(name, "-ip") || strings.HasPrefix(name, "x-original-") ||
