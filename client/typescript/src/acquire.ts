@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { ignore, onAnyAbort, type Scope, type Signal } from "./abort.js";
 import type { Attempt, CallTimeout, Context } from "./context.js";
-import { inheritedDeadlines } from "./deadlines.js";
+import { limitsOf } from "./deadlines.js";
 import type { Duration } from "./duration.js";
 import {
   abortError,
@@ -292,9 +292,7 @@ export class Acquisition {
       this.#timeout,
     );
     const nesting = this.#nesting;
-    const limits = [deadline, parent?.signal, this.#member?.left, ...inheritedDeadlines()].filter(
-      (limit) => limit !== undefined,
-    );
+    const limits = limitsOf({ deadline }, parent?.signal, this.#member?.left);
     using _ = limits[0] && onAnyAbort(limits, (reason) => scope.abort(this.#deadlineError(reason)));
     const { draining } = context.lifecycle;
     if (draining.aborted) await this.#abortUnlessNested(scope);

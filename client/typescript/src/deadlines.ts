@@ -28,6 +28,17 @@ export function inheritedDeadlines(others: readonly BlockDeadline[] = []): reado
   return [...new Set([...stored, ...others])].filter((deadline) => deadline.isInForce);
 }
 
+/** The signals in the options of a call. */
+interface Limits {
+  signal?: Signal | undefined;
+  deadline?: Signal | undefined;
+}
+
+/** Returns the signals that end a call: its own, any `others`, and the inherited deadlines. */
+export function limitsOf({ signal, deadline }: Limits, ...others: (Signal | undefined)[]): Signal[] {
+  return [signal, deadline, ...others, ...inheritedDeadlines()].filter((limit) => limit !== undefined);
+}
+
 /** Runs `work` so that its calls inherit the deadlines. */
 export function runWithDeadlines<T>(deadlines: readonly BlockDeadline[], work: () => T): T {
   return deadlines.length > 0 ? storage.run(deadlines, work) : work();

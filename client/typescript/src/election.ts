@@ -1,7 +1,7 @@
-import { backoff, ignore, onAbort, Scope, type Signal, sleep } from "./abort.js";
+import { backoff, ignore, onAbort, Scope, sleep } from "./abort.js";
 import { Acquisition } from "./acquire.js";
 import type { Context } from "./context.js";
-import { inheritedDeadlines } from "./deadlines.js";
+import { limitsOf } from "./deadlines.js";
 import type { Duration } from "./duration.js";
 import { hasCode, messageOf, YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
@@ -145,18 +145,11 @@ async function elect(context: Context, name: string, options: CampaignOptions): 
     try {
       return await new Acquisition(context, name, options, { isCandidate: true }).lock();
     } catch (error) {
+      // The reason of a limit must not cause a retry, even if it is the loss of another lock.
       if (!hasCode(error, "lost", "broken") || limitsOf(options).some((limit) => limit.aborted)) throw error;
     }
     await pause(attempt, options, context.lifecycle.draining);
   }
-}
-
-/**
- * Returns the signals that end a call. Their reason must not cause a retry, even if it is the loss of
- * another lock.
- */
-export function limitsOf({ signal, deadline }: CampaignOptions): Signal[] {
-  return [signal, deadline, ...inheritedDeadlines()].filter((limit) => limit !== undefined);
 }
 
 /** Waits before the next request, which reports an abort. It rejects at a shutdown. */

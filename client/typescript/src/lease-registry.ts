@@ -1,4 +1,5 @@
 import { type LockBrokenError, LockdError } from "./errors.js";
+import { TokenMap } from "./token-map.js";
 import type { Grant } from "./views.js";
 
 /** A handle of a lease. A lease can have several handles, which every operation keeps in sync. */
@@ -36,12 +37,12 @@ export class LeaseRegistry {
    */
   readonly pendingTakeoverIds: Map<string, Buffer> = new Map();
   readonly #byToken = new Map<number, Set<WeakRef<Entry>>>();
-  /** The token of each pending release or takeover. */
-  readonly #ending = new Set<{ token: number }>();
+  /** The end reason of each pending release or takeover. */
+  readonly #ending = new TokenMap<LockdError>();
   /** The tokens of the leases that an unanswered request may end at any time. */
   readonly #inDoubt = new Set<number>();
-  /** The pending renewals of leases that have not ended locally since the renewal started. */
-  readonly #renewing = new Set<{ token: number }>();
+  /** The pending renewals. One is overlapped if its lease has ended locally since it started. */
+  readonly #renewing = new TokenMap<{ isOverlapped: boolean }>();
   readonly #collected = new FinalizationRegistry<[number, WeakRef<Entry>]>(([token, ref]) => {
     const refs = this.#byToken.get(token);
     if (refs?.delete(ref) && refs.size === 0) this.#byToken.delete(token);
@@ -61,7 +62,7 @@ export class LeaseRegistry {
 
   /** Ends all handles before it runs the listeners of any of them. */
   end(token: number, reason: LockdError): void {
-    for (const renewal of this.#renewing) if (renewal.token === token) this.#renewing.delete(renewal);
+    for (const renewal of this.#renewing.get(token)) renewal.isOverlapped = true;
     const leases = this.#withToken(token);
     for (const lease of leases) lease.markEnded(reason);
     for (const lease of leases) lease.end(reason);
@@ -73,13 +74,12 @@ export class LeaseRegistry {
 
   /** Sends a release or takeover. The local lease ends first, because the response may be lost. */
   async trackEnd<T>(token: number, reason: LockdError, send: () => Promise<T>): Promise<T> {
-    const request = { token };
-    this.#ending.add(request);
+    this.#ending.add(token, reason);
     this.end(token, reason);
     try {
       return await send();
     } finally {
-      this.#ending.delete(request);
+      this.#ending.delete(token, reason);
     }
   }
 
@@ -92,14 +92,14 @@ export class LeaseRegistry {
   startRenewal(token: number): Renewal {
     if (this.#inDoubt.has(token))
       throw new LockdError("not-held", "an earlier request to release, take over or break the lease may take effect");
-    const renewal = { token };
-    if (![...this.#ending].some((request) => request.token === token)) this.#renewing.add(renewal);
+    const renewal = { isOverlapped: this.#ending.has(token) };
+    this.#renewing.add(token, renewal);
     return {
       throwIfEnded: () => {
-        if (!this.#renewing.has(renewal))
+        if (renewal.isOverlapped)
           throw new LockdError("not-held", "the lease was released or taken over during the renewal");
       },
-      [Symbol.dispose]: () => void this.#renewing.delete(renewal),
+      [Symbol.dispose]: () => this.#renewing.delete(token, renewal),
     };
   }
 }

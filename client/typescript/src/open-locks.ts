@@ -97,9 +97,14 @@ export class OpenLocks {
   /** Resolves when no lock matches, and the callers of finished releases have resumed. */
   async untilNone(filter: Filter): Promise<void> {
     while (this.some(filter)) {
-      this.#changed ??= Promise.withResolvers<void>();
-      await this.#changed.promise;
-      await afterMicrotasks();
+      // A search after each change would visit every lock that does not match.
+      for (const lock of this.values().filter(filter)) {
+        while (this.#links.get(lock.id) && filter(lock)) {
+          this.#changed ??= Promise.withResolvers<void>();
+          await this.#changed.promise;
+          await afterMicrotasks();
+        }
+      }
     }
   }
 

@@ -9,7 +9,8 @@ export interface Revocation {
   until: number;
 }
 
-type Holds = ReadonlySet<{ token: number }>;
+/** The tokens of the existing holds. */
+type Holds = Pick<ReadonlySet<number>, "has" | "size">;
 
 /**
  * Stores the revocations of a session, which can arrive before the grants that they revoke.
@@ -30,8 +31,7 @@ export class Revocations {
   /** Evicts old revocations, except those of existing holds. */
   trim(holds: Holds, pending: number): void {
     if (this.#byToken.size <= holds.size + pending + SPARE_REVOCATIONS) return;
-    const held = new Set(Array.from(holds, (hold) => hold.token));
-    const unclaimed = [...this.#byToken.keys()].filter((token) => !held.has(token)).sort((a, b) => a - b);
+    const unclaimed = [...this.#byToken.keys()].filter((token) => !holds.has(token)).sort((a, b) => a - b);
     for (const token of unclaimed.slice(0, -(pending + SPARE_REVOCATIONS / 2))) {
       this.#byToken.delete(token);
       this.#highestEvicted = Math.max(this.#highestEvicted, token);
@@ -41,7 +41,7 @@ export class Revocations {
   /** Returns the revocation of a new grant. The grant may re-enter one of the existing holds. */
   find(name: string, token: number, holds: Holds): Revocation | undefined {
     const stored = this.#byToken.get(token);
-    if (stored || token > this.#highestEvicted || [...holds].some((hold) => hold.token === token)) return stored;
+    if (stored || token > this.#highestEvicted || holds.has(token)) return stored;
     return { until: -Infinity, error: new LockBrokenError(name, "", "the grant arrived after too many revocations") };
   }
 }

@@ -9,6 +9,7 @@ import { LOST } from "./option-list.js";
 import { callLater, startTimer, stopTimer } from "./real-time.js";
 import { type Revocation, Revocations } from "./revocations.js";
 import { RunningWork } from "./running-work.js";
+import { TokenMap } from "./token-map.js";
 import type { Listener, Response, Transport } from "./transport.js";
 import { checkOutcome, readBreak } from "./views.js";
 import { Code, type Fields, incarnationsDiffer, type Message, nanoseconds, Type } from "./wire.js";
@@ -74,7 +75,7 @@ export class Session implements Listener, CommandSession {
   readonly #ended = new Scope();
   readonly #abandoned = new Scope();
   readonly #timer: NodeJS.Timeout;
-  readonly #holds = new Set<HoldListener>();
+  readonly #holds = new TokenMap<HoldListener>();
   readonly #revocations = new Revocations();
   /** The send time of each unconfirmed keepalive, keyed by its number. */
   readonly #keepAlives = new Map<number, number>();
@@ -108,7 +109,7 @@ export class Session implements Listener, CommandSession {
     this.#timer = startTimer(() => this.#tick(), safetyMargin(config.effectiveTTL) / 4);
     // This is the first listener, because failing thousands of waits takes long.
     this.signal.listen(() => {
-      for (const hold of this.#holds) hold.end(this.signal.reason);
+      for (const hold of this.#holds.values()) hold.end(this.signal.reason);
     });
     transport.listener = this;
     this.#report("open");
@@ -171,12 +172,12 @@ export class Session implements Listener, CommandSession {
 
   addHold(hold: HoldListener): void {
     const revocation = this.#revocations.find(hold.name, hold.token, this.#holds);
-    this.#holds.add(hold);
+    this.#holds.add(hold.token, hold);
     if (revocation) hold.revoke(revocation);
   }
 
   removeHold(hold: HoldListener): void {
-    this.#holds.delete(hold);
+    this.#holds.delete(hold.token, hold);
   }
 
   handleConnect(connection: Connection): void {
@@ -210,7 +211,7 @@ export class Session implements Listener, CommandSession {
         void this.commands.handleNominated(fields.number(1), fields.number(3));
         break;
       case Type.SuccessorReady:
-        for (const hold of this.#holds) if (hold.token === fields.number(2)) hold.handleSuccessorReady();
+        for (const hold of this.#holds.get(fields.number(2))) hold.handleSuccessorReady();
         break;
       case Type.Revoked:
         this.#handleRevoked(fields);
@@ -295,7 +296,7 @@ export class Session implements Listener, CommandSession {
     const revocation = { until, error: readBreak(message) };
     this.#revocations.add(token, revocation);
     this.#revocations.trim(this.#holds, this.commands.pending);
-    const revoked = [...this.#holds].filter((hold) => hold.token === token);
+    const revoked = this.#holds.get(token);
     this.#hadRevocation = true;
     for (const hold of revoked) hold.markRevoked(revocation);
     for (const hold of revoked) hold.revoke(revocation);

@@ -3,7 +3,8 @@
 import { backoff, ignore, onAnyAbort, Scope, sleep } from "./abort.js";
 import { Acquisition, type Member } from "./acquire.js";
 import type { Context } from "./context.js";
-import { limitsOf, pause, STABLE_TERM } from "./election.js";
+import { limitsOf } from "./deadlines.js";
+import { pause, STABLE_TERM } from "./election.js";
 import { hasCode, MovedError, messageOf } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
 import { type LockOptions, resolveLockParams } from "./lock-options.js";

@@ -10,6 +10,7 @@ import type { Value } from "./msgpack.js";
 import { Probe } from "./probe.js";
 import { afterMicrotasks, startTimer, stopTimer } from "./real-time.js";
 import { ResponseTimer } from "./response-timer.js";
+import { TokenMap } from "./token-map.js";
 import { readEndReason } from "./views.js";
 import { Code, type Fields, type Message, NO_ID, Type } from "./wire.js";
 
@@ -100,6 +101,8 @@ export class Transport {
   readonly #clock: Clock;
   readonly #responseTimeout: number;
   readonly #calls = new IdMap<Call>();
+  /** The pending renewals and takeovers. */
+  readonly #leaseCalls = new TokenMap<Call>();
   readonly #states = new Map<Connection, ConnectionState>();
   /** The connections whose end closes the session. They stay open even if they are dropped. */
   readonly #parked = new Set<Connection>();
@@ -163,6 +166,8 @@ export class Transport {
       revoked: undefined,
     };
     this.#calls.add(call.id, call);
+    const leaseToken = leaseTokenOf(request);
+    if (leaseToken) this.#leaseCalls.add(leaseToken, call);
     this.#updateLingering();
     const listener = onAbort(signal, () => call.result.reject(signal.reason));
     try {
@@ -172,6 +177,7 @@ export class Transport {
     } finally {
       listener[Symbol.dispose]();
       this.#calls.take(call.id);
+      if (leaseToken) this.#leaseCalls.delete(leaseToken, call);
       if (call.inDoubt > 0) request.onInDoubt?.();
       this.#updateLingering();
     }
@@ -394,11 +400,7 @@ export class Transport {
   /** Records a break that a node reports before it responds to a renewal or takeover. */
   #handleLeaseBreak(revoked: Fields): void {
     if (!revoked.struct(0).bytes(0).equals(NO_ID) || readEndReason(revoked.number(3)) !== "broken") return;
-    for (const call of this.#calls.values()) {
-      const { type, fields } = call.request;
-      if ((type === Type.RenewLease || type === Type.TakeLease) && fields()[2] === revoked.number(2))
-        call.revoked = revoked;
-    }
+    for (const call of this.#leaseCalls.get(revoked.number(2))) call.revoked = revoked;
   }
 
   #handleResponse(state: ConnectionState, { type, fields }: Message): void {
@@ -487,4 +489,11 @@ export class Transport {
   #rejectAll(reason: unknown): void {
     for (const call of this.#calls.values()) call.result.reject(reason);
   }
+}
+
+/** Returns the token of the lease that a request renews or takes over, or 0 for any other request. */
+function leaseTokenOf(request: Request): number {
+  if (request.type !== Type.RenewLease && request.type !== Type.TakeLease) return 0;
+  const [, , token] = request.fields();
+  return Number(token);
 }

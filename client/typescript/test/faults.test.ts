@@ -244,7 +244,7 @@ test("the grace period is sent to the cluster and shortens the validity", async 
 
 test("old revocations are evicted, but their grants stay revoked", () => {
   const [intact, broken, last] = [1, 2, 3 * SPARE_REVOCATIONS];
-  const holds = new Set([{ token: intact }, { token: broken }]);
+  const holds = new Set([intact, broken]);
   const revocations = new Revocations();
   const revocation = { until: 1, error: new LockBrokenError("a", "oncall", "stuck") };
   for (let token = broken; token <= last; token++) {

@@ -1,4 +1,4 @@
-// Tests of the objects that the client creates only on demand. typescript_test.go starts the node.
+// Tests of the work that the client does only on demand. typescript_test.go starts the node.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -57,4 +57,21 @@ test("telemetry that is set up during a wait or hold records the rest of it", as
     startSpan.mock.calls.map((call) => call.arguments[0]),
     ["lockd.lock.hold"],
   );
+});
+
+test("a break and a handover do not visit unrelated holds", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using unrelated = await client.lock(`${t.name}/unrelated`);
+  const { token } = unrelated;
+  const readToken = t.mock.fn(() => token);
+  Object.defineProperty(unrelated, "token", { get: readToken });
+  const queued = Promise.withResolvers<number>();
+  const first = await client.lock(t.name);
+  const granted = client.lock(t.name, { onQueued: queued.resolve });
+  await queued.promise;
+  await first.handOver();
+  await using second = await granted;
+  await client.breakLock(t.name, second.token);
+  while (second.held) await client.get(t.name);
+  assert.equal(readToken.mock.callCount(), 0);
 });
