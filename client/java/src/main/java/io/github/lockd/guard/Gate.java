@@ -28,14 +28,14 @@ public final class Gate {
     /** The limit on the memory of a gate, which discards its fences when it has this many. */
     private static final int MAX_FENCES = 100_000;
 
-    private final LockdClient client;
+    private final Verifier verifier;
     private final ConcurrentMap<String, Long> fences = new ConcurrentHashMap<>();
     /** Has an entry only while a request uses or waits for the resource. */
     private final ConcurrentMap<String, Queue> queues = new ConcurrentHashMap<>();
 
     /** Creates a gate that verifies tokens through a client. The caller closes the client. */
     public Gate(LockdClient client) {
-        this.client = Objects.requireNonNull(client, "client");
+        verifier = new Verifier(client);
     }
 
     /**
@@ -49,7 +49,7 @@ public final class Gate {
      * @throws FencingException with status 400 if the name is invalid, or 503 if the query fails
      */
     public void admit(String resource, FencingToken token) {
-        holdersOf(resource).admit(token);
+        verifier.verify(checkName(resource), token);
         if (fences.size() >= MAX_FENCES) {
             fences.clear();
         }
@@ -102,9 +102,9 @@ public final class Gate {
         return queues.size();
     }
 
-    private Holders holdersOf(String resource) {
+    private static String checkName(String resource) {
         try {
-            return new Holders(client, resource);
+            return Arguments.name(resource);
         } catch (InvalidArgumentException e) { // The name can come from the URL.
             throw new FencingException(HttpURLConnection.HTTP_BAD_REQUEST, e.getMessage(), e);
         }

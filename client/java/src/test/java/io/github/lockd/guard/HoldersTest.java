@@ -1,6 +1,7 @@
 package io.github.lockd.guard;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -9,7 +10,12 @@ import io.github.lockd.TokenStatus;
 import io.github.lockd.UnavailableException;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Consumer;
@@ -17,6 +23,15 @@ import org.junit.jupiter.api.Test;
 
 /** Tests the queries of both {@link Holders} and {@link Gate}. */
 class HoldersTest {
+    private final BlockingQueue<CompletableFuture<TokenStatus>> queries = new LinkedBlockingQueue<>();
+    private volatile Thread querying;
+    /** Leaves the responses to the test. */
+    private final FakeCluster pending = (name, token) -> {
+        CompletableFuture<TokenStatus> query = new CompletableFuture<>();
+        querying = Thread.currentThread();
+        queries.add(query);
+        return query;
+    };
     private Set<Long> held = Set.of(2L);
 
     private static List<Consumer<FencingToken>> guards(FakeCluster cluster) {
@@ -41,6 +56,54 @@ class HoldersTest {
         held = Set.of(3L, 4L);
         assertStale(guards, FencingToken.of(2)); // another process has served 3
         guards.forEach(guard -> guard.accept(FencingToken.of(3)));
+    }
+
+    @Test
+    void concurrentRequestsShareALaterQuery() throws Exception {
+        for (var guard : guards(pending).subList(0, 2)) {
+            Future<?> first = start(guard);
+            List<Future<?>> later = List.of(start(guard), start(guard), start(guard));
+            queries.take().complete(TokenStatus.VALID);
+            first.get();
+            queries.take().complete(TokenStatus.STALE);
+            for (Future<?> request : later) {
+                assertInstanceOf(StaleTokenException.class, assertThrows(Exception.class, request::get).getCause());
+            }
+            assertEquals(0, queries.size());
+        }
+    }
+
+    @Test
+    void anInterruptedRequestDoesNotFailTheOthers() throws Exception {
+        Consumer<FencingToken> guard = guards(pending).get(0);
+        start(guard);
+        List<Future<?>> later = List.of(start(guard), start(guard));
+        queries.take().complete(TokenStatus.VALID);
+        queries.take();
+        querying.interrupt();
+        queries.take().complete(TokenStatus.VALID);
+        int admitted = 0;
+        for (Future<?> request : later) {
+            try {
+                request.get();
+                admitted++;
+            } catch (ExecutionException e) {
+                assertInstanceOf(InterruptedException.class, e.getCause().getCause());
+            }
+        }
+        assertEquals(1, admitted);
+    }
+
+    /** Starts a request, and returns once it waits. */
+    private Future<?> start(Consumer<FencingToken> guard) {
+        FutureTask<?> request = new FutureTask<>(() -> guard.accept(FencingToken.of(2)), null);
+        Thread thread = new Thread(request);
+        thread.setDaemon(true);
+        thread.start();
+        while (thread.isAlive() && thread.getState() != Thread.State.TIMED_WAITING) {
+            Thread.yield();
+        }
+        return request;
     }
 
     @Test
