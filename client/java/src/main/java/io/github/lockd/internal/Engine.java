@@ -95,6 +95,11 @@ final class Engine implements Transport.Listener {
         return session == null ? List.of() : session.holds.all().toList();
     }
 
+    /** Returns the open holds that include a name. */
+    Set<SessionHold> openHolds(String name) {
+        return session == null ? Set.of() : session.holds.named(name);
+    }
+
     /** Returns whether the client has reached its last phase. Any thread may call it. */
     boolean isStopped() {
         return lifecycle.phase() == Lifecycle.Phase.CLOSED;

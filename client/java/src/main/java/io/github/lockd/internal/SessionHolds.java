@@ -19,6 +19,7 @@ final class SessionHolds {
     private final Engine engine;
     /** The holds by token. A re-entered hold has one element for each level. */
     private final Map<Long, List<SessionHold>> byToken = new LinkedHashMap<>();
+    private final Map<String, Set<SessionHold>> byName = new HashMap<>();
     /** The breaks of this session's holds. One can arrive before its grant. */
     private final Map<Long, Revocation> revocations = new HashMap<>();
     /** The tokens of the shards whose moves have arrived before their grants. */
@@ -47,7 +48,12 @@ final class SessionHolds {
         return byToken.getOrDefault(token, List.of());
     }
 
+    Set<SessionHold> named(String name) {
+        return byName.getOrDefault(name, Set.of());
+    }
+
     void add(SessionHold hold) {
+        hold.names().forEach(name -> byName.computeIfAbsent(name, key -> new HashSet<>(2)).add(hold));
         byToken.computeIfAbsent(hold.token(), token -> new ArrayList<>(1)).add(hold);
         if (hold.spec.minHold > 0) {
             recordMinHold(hold);
@@ -73,6 +79,12 @@ final class SessionHolds {
     }
 
     void remove(SessionHold hold) {
+        for (String name : hold.names()) {
+            byName.computeIfPresent(name, (key, holds) -> {
+                holds.remove(hold);
+                return holds.isEmpty() ? null : holds;
+            });
+        }
         byToken.computeIfPresent(hold.token(), (token, levels) -> {
             levels.remove(hold);
             return levels.isEmpty() ? null : levels;

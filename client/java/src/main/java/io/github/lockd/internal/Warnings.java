@@ -83,6 +83,9 @@ final class Warnings {
                 hold.names().forEach(name -> byName.computeIfAbsent(name, key -> new ArrayList<>()).add(hold.spec));
             }
         });
+        if (byName.isEmpty()) {
+            return;
+        }
         for (Operation<?> operation : engine.operations) {
             if (operation instanceof Acquisition<?> request && request.createdAt < cutoff) {
                 for (String name : request.spec.names) {
@@ -108,11 +111,10 @@ final class Warnings {
     private void findSelfWaits() {
         List<Acquisition<?>> requests = queued.stream().filter(Operation::isRunning).toList();
         queued.clear();
-        if (requests.isEmpty()) {
-            return;
-        }
         Map<Thread, List<SessionHold>> byUser = new HashMap<>();
-        engine.openHolds().forEach(hold -> byUser.computeIfAbsent(hold.user, user -> new ArrayList<>()).add(hold));
+        requests.stream().flatMap(request -> request.spec.names.stream()).distinct()
+                .flatMap(name -> engine.openHolds(name).stream()).distinct()
+                .forEach(hold -> byUser.computeIfAbsent(hold.user, user -> new ArrayList<>()).add(hold));
         Set<Thread> examined = new HashSet<>(); // bounds the cost of many asynchronous requests
         for (Acquisition<?> request : requests) {
             if (!request.isBlocking && !examined.add(request.caller)) {
