@@ -16,7 +16,8 @@ public interface Tracer {
 
     /**
      * Receives each wait and hold after it has ended, for a span or a timer. The calls are made one
-     * at a time. If 4,096 spans are waiting, further ones are dropped.
+     * at a time, in batches that are a few milliseconds apart. If 4,096 spans are waiting, further
+     * ones are dropped.
      */
     default void export(Span span) {}
 

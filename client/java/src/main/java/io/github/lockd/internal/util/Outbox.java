@@ -3,6 +3,7 @@ package io.github.lockd.internal.util;
 import java.util.ArrayDeque;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.locks.LockSupport;
 
 /**
  * Runs application code in order on a worker. If that code blocks, the queue fills and further
@@ -11,17 +12,20 @@ import java.util.concurrent.CompletableFuture;
 public final class Outbox {
     private static final int CAPACITY = 4096;
     private static final long FLUSH_TIMEOUT = 500 * Clock.MILLISECOND;
+    /** The pause after a batch. Waking a worker for each span would cost more than its export. */
+    private static final long BATCH_INTERVAL = 5 * Clock.MILLISECOND;
 
-    /** The first task is the running one. The monitor guards the queue. */
+    /** The first task is the running one. The monitor guards the queue and {@link #hasWorker}. */
     private final Queue<Runnable> tasks = new ArrayDeque<>();
+    private boolean hasWorker;
 
     /** Queues a task. */
     public synchronized void post(Runnable task) {
         if (tasks.size() <= CAPACITY) {
             tasks.add(Threads.logFailure(task));
         }
-        if (tasks.size() == 1) {
-            Threads.spawn(this::runFirst);
+        if (!hasWorker) {
+            spawnIfNeeded();
         }
     }
 
@@ -34,11 +38,19 @@ public final class Outbox {
         }
     }
 
-    private void runFirst() {
+    private void runBatch() {
         try {
-            first().run();
+            for (Runnable task = first(); task != null; task = first()) {
+                try {
+                    task.run();
+                } finally {
+                    removeFirst();
+                }
+                Thread.interrupted(); // the interrupt of one task must not reach the next
+            }
+            LockSupport.parkNanos(BATCH_INTERVAL);
         } finally {
-            advance();
+            spawnIfNeeded();
         }
     }
 
@@ -46,10 +58,15 @@ public final class Outbox {
         return tasks.peek();
     }
 
-    private synchronized void advance() {
+    private synchronized void removeFirst() {
         tasks.remove();
+    }
+
+    private synchronized void spawnIfNeeded() {
+        hasWorker = false; // stays false if there is no memory for the task
         if (!tasks.isEmpty()) {
-            Threads.spawn(this::runFirst);
+            Threads.spawn(this::runBatch);
+            hasWorker = true;
         }
     }
 }
