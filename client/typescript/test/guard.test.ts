@@ -157,6 +157,54 @@ test("every request is verified with the cluster", async (t) => {
   await expect(third.token, 503);
 });
 
+/** Returns the guards of a client whose queries the test answers. */
+function pendingGuards() {
+  const queries: PromiseWithResolvers<number[]>[] = [];
+  const validTokens = () => {
+    const query = Promise.withResolvers<number[]>();
+    queries.push(query);
+    return query.promise;
+  };
+  const [holders, gate] = [new Holders({ validTokens }, "a"), new Gate({ validTokens })];
+  const guards = [
+    (token: number, signal?: AbortSignal) => holders.admit(token, { signal }),
+    (token: number, signal?: AbortSignal) => gate.admit("a", { token, floor: 1 }, { signal }),
+  ];
+  return { queries, guards };
+}
+
+test("concurrent requests share a query that starts after their arrival", async () => {
+  const { queries, guards } = pendingGuards();
+  for (const admit of guards) {
+    const first = admit(2);
+    const later = Promise.allSettled(Array.from({ length: 7 }, () => admit(2)));
+    queries.shift()?.resolve([2]);
+    await first;
+    await setImmediate();
+    assert.equal(queries.length, 1);
+    queries.shift()?.resolve([]);
+    assert((await later).every((each) => each.status === "rejected" && each.reason instanceof StaleTokenError));
+  }
+});
+
+test("a request that is aborted or stuck does not affect the others", async () => {
+  const { queries, guards } = pendingGuards();
+  for (const admit of guards) {
+    const stop = [new AbortController(), new AbortController()];
+    const aborted = stop.map(({ signal }) => assert.rejects(admit(2, signal), { name: "AbortError" }));
+    const [patient, other] = [admit(2), admit(3)];
+    queries.pop()?.resolve([3]);
+    await other;
+    for (const controller of stop) {
+      controller.abort(); // Its request has started the running query.
+      await setImmediate();
+    }
+    assert.equal(queries.length, 3);
+    queries.splice(0).at(-1)?.resolve([2]);
+    await Promise.all([...aborted, patient]);
+  }
+});
+
 test("a query ends during an outage", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const gate = new Gate({

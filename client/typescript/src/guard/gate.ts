@@ -2,11 +2,11 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { abortable } from "../abort.js";
 import type { Client } from "../client.js";
 import type { CallOptions } from "../context.js";
-import { invalid } from "../validate.js";
-import { Holders } from "./holders.js";
+import { checkName, invalid } from "../validate.js";
 import { type Handler, type Middleware, readHold, reject, responseEnded } from "./http.js";
 import { checkCallOptions } from "./options.js";
 import { checkFence, checkHold, type Fence } from "./token.js";
+import { Verifier } from "./verifier.js";
 
 /** The limit on the memory of a gate, which discards its fences when it has this many. */
 const MAX_FENCES = 100_000;
@@ -23,7 +23,7 @@ type Resource<Request> = string | ((request: Request) => string);
  * that it has seen, called the fence. The fence covers a response that arrives late.
  */
 export class Gate {
-  readonly #client: Pick<Client, "validTokens">;
+  readonly #verifier: Verifier;
   readonly #floors = new Map<string, bigint>();
   /** The calls that use or wait for each resource. The first call has the resource. */
   readonly #queues = new Map<string, Set<PromiseWithResolvers<void>>>();
@@ -34,7 +34,7 @@ export class Gate {
       const remedy = "use new Gate(client), give each resource the name of its lock, and await admit";
       throw invalid("client", client, `a lockd Client (${remedy})`);
     }
-    this.#client = client;
+    this.#verifier = new Verifier(client);
   }
 
   /**
@@ -44,7 +44,7 @@ export class Gate {
   async admit(resource: string, hold: Fence, options: CallOptions = {}): Promise<void> {
     const signal = checkCallOptions("Gate.admit", options);
     const { token, floor } = checkHold(hold);
-    await new Holders(this.#client, checkResource(resource)).admit(token, { signal });
+    await this.#verifier.verify(checkName(checkResource(resource)), token, signal);
     const highest = this.#floors.get(resource) ?? 0n;
     checkFence(resource, token, highest);
     if (floor > highest && this.#floors.size >= MAX_FENCES) this.#floors.clear();
