@@ -1,4 +1,4 @@
-import { isIPv6 } from "node:net";
+import net from "node:net";
 import { type CredentialOptions, Credentials } from "./credentials.js";
 import type { Duration } from "./duration.js";
 import { checkVariables, env, type Variable } from "./environment.js";
@@ -129,6 +129,11 @@ function parseConfigured(endpoint: string): { host: string; port: number } {
   if (isIPv6(host) && endsInPort)
     throw invalid("endpoint", endpoint, `host:port with brackets, as in [${host}]:${port}`);
   return parseEndpoint(endpoint);
+}
+
+/** Avoids the regular expression of Node.js for most hosts, because compiling it takes milliseconds. */
+function isIPv6(text: string): boolean {
+  return /:.*:/.test(text) && net.isIPv6(text);
 }
 
 export function splitAddresses(input: unknown): string[] {
