@@ -4,7 +4,7 @@ import { hasCode, messageOf } from "./errors.js";
 import { IdMap } from "./id-map.js";
 import type { Value } from "./msgpack.js";
 import { Pacer } from "./pacer.js";
-import { RequestWindow } from "./request-window.js";
+import { NO_WAITS, RequestWindow } from "./request-window.js";
 import type { Attempts, Request, Transport } from "./transport.js";
 import { Code, type Fields, Type } from "./wire.js";
 
@@ -73,26 +73,21 @@ export class Commands {
   }
 
   /** Runs a command other than Acquire and returns its outcome. */
-  async run(type: number, fields: Value[], trace?: Buffer): Promise<Fields> {
-    const { abandoned } = this.#session;
-    const next = this.pacer.next(abandoned);
-    const seq = typeof next === "number" ? next : await next;
-    return await this.#runWithSeq(seq, { type, trace, fields: () => fields }, abandoned);
+  run(type: number, fields: Value[], trace?: Buffer): Promise<Fields> {
+    return this.#run({ type, trace, fields: () => fields }, this.#session.abandoned);
   }
 
   /**
    * Returns the final outcome of an Acquire. If the signal aborts, it cancels the request, which
    * releases a grant, and then rejects.
    */
-  async acquire(
-    { type, names, deadline, trace, fields, withhold, onSend, onQueued, prepare }: AcquireCommand,
-    signal: Signal,
-  ): Promise<Fields> {
+  async acquire(acquire: AcquireCommand, signal: Signal): Promise<Fields> {
+    const { type, names, deadline, trace, fields, withhold, prepare } = acquire;
     using scope = new Scope(this.#session.signal, signal);
     const next = this.pacer.nextForAcquire(names, deadline, scope);
     const seq = typeof next === "number" ? next : await next;
     const attempts: Attempts = { effective: 0 };
-    onSend?.();
+    acquire.onSend?.();
     const result = Promise.withResolvers<Fields>();
     this.#waits.add(seq, { seq, name: names[0], finish: result.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {
@@ -100,20 +95,19 @@ export class Commands {
       const outcome = reply.struct(3);
       if (outcome.number(0) !== Code.Queued) return false;
       this.pacer.acknowledge(seq);
-      onQueued(outcome.number(4), outcome.number(3) !== 0);
+      acquire.onQueued(outcome.number(4), outcome.number(3) !== 0);
       return true;
     };
+    const command = this.#command(seq, { type, trace, fields, isQueued, attempts, orderKey: names[0] });
     try {
       // The outcome arrives in the reply or in a WaitOver event.
-      this.#send(seq, { type, trace, fields, isQueued, attempts, orderKey: names[0] }, scope).then(
-        result.resolve,
-        result.reject,
-      );
+      this.#transport.request(command, scope).then(({ fields }) => result.resolve(fields.struct(3)), result.reject);
       const outcome = await result.promise;
       this.#session.throwIfEnded(outcome);
       if (withhold) await abortable(withhold, scope);
       return outcome;
     } catch (error) {
+      command.end();
       if (scope.aborted) this.pacer.recordGiveUp(seq);
       // Cancel the request unless it is invalid. A rejection applies to one attempt only, so
       // another attempt may have been granted.
@@ -121,6 +115,7 @@ export class Commands {
       throw error;
     } finally {
       scope.abort(null);
+      command.end();
       this.#waits.take(seq);
       this.pacer.acknowledge(seq);
       this.#window.addSeen(seq);
@@ -134,7 +129,7 @@ export class Commands {
   cancelWaits(): void {
     for (const { seq, name } of this.#waits.values().slice(0, MAX_FINAL_CANCELS)) {
       const request = { type: Type.Cancel, fields: () => [seq, name] };
-      this.#send(this.#window.next(), request, this.#session.abandoned).catch(ignore);
+      this.#transport.request(this.#command(this.#window.next(), request), this.#session.abandoned).catch(ignore);
     }
   }
 
@@ -160,17 +155,21 @@ export class Commands {
     attempts.onNoEffect = () => scope.abort(WITHDRAWN);
     try {
       // An outstanding target may be blocking the window.
-      const seq = this.#window.isOutstanding(target) ? this.#window.next() : await this.pacer.next(scope);
-      await this.#runWithSeq(seq, { type: Type.Cancel, fields: () => [target, name] }, scope);
+      const seq = this.#window.isOutstanding(target) ? this.#window.next() : undefined;
+      await this.#run({ type: Type.Cancel, fields: () => [target, name] }, scope, seq);
       this.pacer.recordReply(target);
     } catch (error) {
       if (error !== WITHDRAWN) throw error;
     }
   }
 
-  async #runWithSeq(seq: number, request: Request, signal: Signal): Promise<Fields> {
+  /** Runs a command once the window has room, unless a sequence number is `reserved` for it. */
+  async #run(request: Request, signal: Signal, reserved?: number): Promise<Fields> {
+    const next = reserved ?? this.pacer.next(signal);
+    const seq = typeof next === "number" ? next : await next;
+    const command = this.#command(seq, request);
     try {
-      const outcome = await this.#send(seq, request, signal);
+      const outcome = (await this.#transport.request(command, signal)).fields.struct(3);
       this.#session.throwIfEnded(outcome);
       return outcome;
     } catch (error) {
@@ -179,23 +178,54 @@ export class Commands {
       if (freesLock && error !== WITHDRAWN) this.#session.markLost(messageOf(error));
       throw error;
     } finally {
+      command.end();
       this.pacer.acknowledge(seq);
     }
   }
 
-  async #send(seq: number, request: Request, signal: Signal): Promise<Fields> {
-    let seen = this.#window.takeSeen();
-    const fields = () => [[this.#session.ref, seq, Math.min(this.#window.acked, seq - 1), seen], ...request.fields()];
-    const isQueued = (reply: Fields): boolean => {
-      seen = []; // Any reply shows that the cluster has received the finished waits.
-      return request.isQueued?.(reply) ?? false;
-    };
-    try {
-      const { type, trace, attempts, orderKey } = request;
-      const response = await this.#transport.request({ type, trace, fields, isQueued, attempts, orderKey }, signal);
-      return response.fields.struct(3);
-    } finally {
-      this.#window.addSeen(...seen);
-    }
+  #command(seq: number, request: Request): Command {
+    return new Command(this.#session.ref, this.#window, seq, request);
+  }
+}
+
+/** A request with the header of a command. */
+class Command implements Request {
+  readonly type: number;
+  readonly trace: Buffer | undefined;
+  readonly attempts: Attempts | undefined;
+  readonly orderKey: string | undefined;
+  readonly #ref: Value;
+  readonly #window: RequestWindow;
+  readonly #seq: number;
+  readonly #request: Request;
+  /** The finished waits that the command reports, until the cluster has received them. */
+  #seen: readonly number[];
+
+  constructor(ref: Value, window: RequestWindow, seq: number, request: Request) {
+    this.type = request.type;
+    this.trace = request.trace;
+    this.attempts = request.attempts;
+    this.orderKey = request.orderKey;
+    this.#ref = ref;
+    this.#window = window;
+    this.#seq = seq;
+    this.#request = request;
+    this.#seen = window.takeSeen();
+  }
+
+  fields(): Value[] {
+    const header = [this.#ref, this.#seq, Math.min(this.#window.acked, this.#seq - 1), this.#seen];
+    return this.#request.fields().toSpliced(0, 0, header);
+  }
+
+  isQueued(reply: Fields): boolean {
+    this.#seen = NO_WAITS; // Any reply shows that the cluster has received the finished waits.
+    return this.#request.isQueued?.(reply) ?? false;
+  }
+
+  /** Leaves the waits that no reply has confirmed to a later command. */
+  end(): void {
+    for (const wait of this.#seen) this.#window.addSeen(wait);
+    this.#seen = NO_WAITS;
   }
 }

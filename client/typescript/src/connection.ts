@@ -20,7 +20,7 @@ const FLUSH_TIMEOUT = 100;
  * The number of frames that are written without waiting for the end of the tick. They fill a batch
  * of the leader, which then works while the client prepares more requests.
  */
-const MAX_FRAMES_PER_WRITE = 32;
+export const MAX_FRAMES_PER_WRITE = 32;
 
 /** All sockets read into this buffer, which bypasses their streams. Each read is copied at once. */
 const READ_BUFFER = Buffer.alloc(64 * 1024);
@@ -31,6 +31,11 @@ const NAME_REMEDY = "use an address in the certificate, or set LOCKD_SERVER_NAME
 function fixedLookup(address: string): net.LookupFunction {
   const family = net.isIP(address);
   return (_, { all }, done) => nextTick(() => (all ? done(null, [{ address, family }]) : done(null, address, family)));
+}
+
+function rejectGoodbye(message: Message): Message {
+  if (message.type === Type.Goodbye) throw wireError(message.fields.number(0), message.fields.string(1));
+  return message;
 }
 
 /** A connection to a node. */
@@ -159,18 +164,16 @@ export class Connection {
   }
 
   /**
-   * Returns the next message. It rejects when the connection closes, with a LockdError if the node
-   * sent a reason.
+   * Returns the next message, or a promise if it has to wait. It fails when the connection closes,
+   * with a LockdError if the node sent a reason. `timeout` limits the wait.
    */
-  async read(timeout?: number): Promise<Message> {
-    const timer = timeout ? startTimer(() => this.#socket.destroy(new Error("read timed out")), timeout) : undefined;
-    try {
-      const message = await this.#reader.read();
-      if (message.type === Type.Goodbye) throw wireError(message.fields.number(0), message.fields.string(1));
-      return message;
-    } finally {
-      stopTimer(timer);
-    }
+  read(timeout?: number): Message | Promise<Message> {
+    const next = this.#reader.read();
+    if (!(next instanceof Promise)) return rejectGoodbye(next);
+    const message = next.then(rejectGoodbye);
+    if (!timeout) return message;
+    const timer = startTimer(() => this.#socket.destroy(new Error("read timed out")), timeout);
+    return message.finally(() => stopTimer(timer));
   }
 
   /** The local address of the socket, as IP:port. */

@@ -43,6 +43,7 @@ export class Context {
   /** The number of acquisitions whose callers are waiting. */
   pendingAcquisitions = 0;
   readonly #closing = new Scope();
+  readonly #hostname = hostname();
   #session: Session | undefined;
   #opening: Promise<void> | undefined;
   readonly #awaitingSession = new Map<number, PromiseWithResolvers<void>>();
@@ -115,7 +116,7 @@ export class Context {
   }
 
   metadata(trace?: Buffer, isCandidate = false): Buffer {
-    return encode([this.config.identity, hostname(), process.pid, trace ?? null, this.config.program, isCandidate]);
+    return encode([this.config.identity, this.#hostname, process.pid, trace ?? null, this.config.program, isCandidate]);
   }
 
   /**

@@ -36,9 +36,13 @@ const KINDS = {
 /** Identifies the cause of a LockdError. The README describes each code. */
 export type ErrorCode = keyof typeof KINDS;
 
+/** The codes of ordinary outcomes. A stack trace would cost as much as their request. */
+const ORDINARY_CODES: readonly ErrorCode[] = ["not-acquired", "released"];
+
 /**
  * The base class for all client errors. An aborted call rejects with the reason of its signal
- * instead. If that reason is a TimeoutError, it gets a `kind`.
+ * instead. If that reason is a TimeoutError, it gets a `kind`. An error with the code `not-acquired`
+ * or `released` has no stack trace.
  */
 export class LockdError extends Error {
   override name = "LockdError";
@@ -48,7 +52,11 @@ export class LockdError extends Error {
   declare readonly holder?: string;
 
   constructor(code: ErrorCode, message: string, options?: ErrorOptions & { holder?: string }) {
+    const { stackTraceLimit } = Error;
+    // Unlike an assignment, Reflect.set does not throw if Error is frozen.
+    if (ORDINARY_CODES.includes(code)) Reflect.set(Error, "stackTraceLimit", 0);
     super(message, options);
+    Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
     this.code = code;
     this.kind = KINDS[code];
     if (options?.holder) this.holder = options.holder;
@@ -189,9 +197,14 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   114: ["limit", "the cluster is full"],
 };
 
+/** Returns the error code and the default message for a protocol error code. */
+export function describeWireCode(wireCode: number): [ErrorCode, string] {
+  return WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
+}
+
 /** Returns the error for a protocol error code. A non-empty `text` replaces the default message. */
 export function wireError(wireCode: number, text = "", holder = ""): LockdError {
-  const [code, defaultMessage] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
+  const [code, defaultMessage] = describeWireCode(wireCode);
   if (wireCode === Code.Skipped) return new SkippedError(text || defaultMessage, { holder });
   if (wireCode >= Code.RunFailed && wireCode <= Code.JobTableFull)
     return new MissedError(text || defaultMessage, { holder, isPeriodOver: wireCode === Code.PeriodOver });

@@ -98,10 +98,7 @@ export const MAX_POLL_INTERVAL = 100;
 /** Limits the recursion through listeners that read another hold, and thereby run its listeners. */
 const MAX_NOTIFY_DEPTH = 8;
 
-/**
- * Stands for the end reason of a released hold. The real error is created when the application
- * reads it, because capturing a stack trace is expensive.
- */
+/** Stands for the end reason of a released hold. The real error is created when the application reads it. */
 export const RELEASED: LockdError = new LockdError("released", "the hold was released");
 
 export abstract class BaseHold implements Hold {
@@ -346,10 +343,10 @@ export abstract class BaseHold implements Hold {
   }
 
   #awaitUntilDeadline(sent: Promise<void>, scope: Scope, signal: AbortSignal | undefined): Promise<void> {
-    const limits = signal
-      ? inheritedDeadlines()
-      : [...inheritedDeadlines(), ...(this.isInBlock ? this.limits : this.deadlines)];
-    if (limits.length === 0) return abortable(sent, scope);
+    const inherited = inheritedDeadlines();
+    const own = signal ? [] : this.isInBlock ? this.limits : this.deadlines;
+    if (inherited.length + own.length === 0) return abortable(sent, scope);
+    const limits = [...inherited, ...own];
     return this.#context.releases.awaitUntil(sent, scope, limits, (error) => this.warnIfUnconfirmed(error));
   }
 

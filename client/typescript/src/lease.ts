@@ -78,9 +78,9 @@ export function readReleaseOptions(
   extra: readonly unknown[],
 ): { delay: number; result: Result | undefined; signal: AbortSignal | undefined } {
   try {
-    const { signal, after, ...reported } = checkOptions(RELEASE_LEASE, options, extra);
-    const delay = checkDuration("after", after ?? 0, 0, 30 * DAY);
-    return { delay, result: resultInOptions(reported), signal };
+    const checked = checkOptions(RELEASE_LEASE, options, extra);
+    const delay = checkDuration("after", checked.after ?? 0, 0, 30 * DAY);
+    return { delay, result: resultInOptions(checked), signal: checked.signal };
   } catch (error) {
     for (const lease of context.leases.handles(token, id)) lease.keepOnDispose();
     throw error;

@@ -242,8 +242,9 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   }
 
   override async release(options?: CallOptions & ResultOptions, ...extra: never[]): Promise<void> {
-    const { signal, ...reported } = checkOptions(RELEASE, options, extra);
-    const result = resultInOptions(reported);
+    const checked = checkOptions(RELEASE, options, extra);
+    const { signal } = checked;
+    const result = resultInOptions(checked);
     if (result) this.setResult(result);
     if (this.held) this.end(RELEASED);
     else if (!this.#released && !hasCode(this.endReason(), "released")) this.#inBackground = false;
@@ -373,7 +374,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   async #sendRelease(result: Result | undefined): Promise<void> {
     const run = this.succeededRun;
     const mustPrecedeClose = this.#isUnused || result || this.#inBackground || this.#session.isClosing;
-    using _ = mustPrecedeClose ? this.#session.reports.track() : undefined;
+    const report = mustPrecedeClose ? this.#session.reports.track() : undefined;
     try {
       const options = this.#isUnused ? UNUSED : releaseOptionList(result, this.#span?.trace);
       const { limit } = this.#owner;
@@ -388,6 +389,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
       this.#isReleaseFinished = true;
       this.#updateOpenLocks();
       this.#span?.end(result);
+      report?.[Symbol.dispose]();
     }
   }
 
@@ -405,6 +407,10 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   }
 
   #command(type: number, rest: Value[] = [], name = this.name): Promise<Fields> {
-    return this.#session.commands.run(type, [name, this.token, ...rest], this.context.telemetry.currentTrace());
+    return this.#session.commands.run(
+      type,
+      rest.toSpliced(0, 0, name, this.token),
+      this.context.telemetry.currentTrace(),
+    );
   }
 }

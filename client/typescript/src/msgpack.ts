@@ -27,22 +27,18 @@ export class Encoder {
 
   value(value: Value): void {
     if (typeof value === "number") {
-      if (value < 128) this.uint(value, 1);
+      if (value < 128) this.#byte(value);
       else this.#header(0xcc, value);
     } else if (Array.isArray(value)) {
       this.#array(value);
     } else if (value === null) {
-      this.uint(0xc0, 1);
+      this.#byte(0xc0);
     } else if (typeof value === "boolean") {
-      this.uint(value ? 0xc3 : 0xc2, 1);
+      this.#byte(value ? 0xc3 : 0xc2);
     } else if (typeof value === "string") {
-      const length = Buffer.byteLength(value);
-      if (length < 32) this.uint(0xa0 + length, 1);
-      else this.#header(0xd9, length);
-      const offset = this.#extend(length);
-      this.#buffer.write(value, offset);
+      this.#string(value);
     } else if (typeof value === "bigint") {
-      this.uint(0xcf, 1);
+      this.#byte(0xcf);
       const offset = this.#extend(8);
       this.#buffer.writeBigUInt64BE(value, offset);
     } else if (isUint8Array(value)) {
@@ -59,20 +55,36 @@ export class Encoder {
     this.setUint(this.#extend(width), n, width);
   }
 
+  #byte(n: number): void {
+    const offset = this.#extend(1);
+    this.#buffer[offset] = n;
+  }
+
   /** Is like `uint`, but overwrites the bytes at an offset. */
   setUint(offset: number, n: number, width: number): void {
     for (let i = width - 1, rest = n; i >= 0; i--, rest >>>= 8) this.#buffer[offset + i] = rest;
   }
 
+  #string(text: string): void {
+    const length = Buffer.byteLength(text);
+    if (length < 32) this.#byte(0xa0 + length);
+    else this.#header(0xd9, length);
+    const offset = this.#extend(length);
+    // A loop copies short ASCII text faster than a call of native code.
+    if (length < 32 && length === text.length)
+      for (let i = 0; i < length; i++) this.#buffer[offset + i] = text.charCodeAt(i);
+    else this.#buffer.write(text, offset);
+  }
+
   #array(items: readonly Value[]): void {
     if (items.length < 16) {
-      this.uint(0x90 + items.length, 1);
+      this.#byte(0x90 + items.length);
     } else {
       const isShort = items.length < 2 ** 16;
-      this.uint(isShort ? 0xdc : 0xdd, 1);
+      this.#byte(isShort ? 0xdc : 0xdd);
       this.uint(items.length, isShort ? 2 : 4);
     }
-    for (const item of items) this.value(item);
+    for (let i = 0; i < items.length; i++) this.value(items[i] as Value);
   }
 
   /**
@@ -82,10 +94,10 @@ export class Encoder {
   #header(firstTag: number, n: number): void {
     if (n < 2 ** 32) {
       const size = n < 2 ** 8 ? 0 : n < 2 ** 16 ? 1 : 2;
-      this.uint(firstTag + size, 1);
+      this.#byte(firstTag + size);
       this.uint(n, 1 << size);
     } else {
-      this.uint(firstTag + 3, 1);
+      this.#byte(firstTag + 3);
       this.uint(Math.floor(n / 2 ** 32), 4);
       this.uint(n % 2 ** 32, 4);
     }
@@ -152,20 +164,28 @@ class Decoder {
   }
 
   #bytes(length: number): Buffer {
-    return Buffer.from(this.#buffer.subarray(this.#skip(length), this.offset));
+    const start = this.#skip(length);
+    const bytes = Buffer.allocUnsafe(length);
+    this.#buffer.copy(bytes, 0, start, this.offset);
+    return bytes;
   }
 
   #array(length: number, depth: number): Value[] {
     if (depth === MAX_DEPTH) throw new Error("msgpack: arrays are nested too deeply");
-    const items: Value[] = [];
-    while (items.length < length) items.push(this.value(depth + 1));
+    this.#require(length); // Each item has at least one byte.
+    const items = new Array<Value>(length);
+    for (let i = 0; i < length; i++) items[i] = this.value(depth + 1);
     return items;
   }
 
   /** Consumes bytes and returns their offset. */
   #skip(count: number): number {
-    if (count > this.#end - this.offset) throw new Error("msgpack: the value is truncated");
+    this.#require(count);
     this.offset += count;
     return this.offset - count;
+  }
+
+  #require(count: number): void {
+    if (count > this.#end - this.offset) throw new Error("msgpack: the value is truncated");
   }
 }

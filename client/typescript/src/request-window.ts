@@ -6,6 +6,8 @@ export const WINDOW = 512;
 /** The maximum number of finished waits that one command reports to the cluster. */
 const MAX_SEEN = 64;
 
+export const NO_WAITS: readonly number[] = [];
+
 /** Assigns sequence numbers and tracks which command results the cluster may discard. */
 export class RequestWindow {
   /** All commands up to this sequence number have completed. */
@@ -32,12 +34,12 @@ export class RequestWindow {
     while (this.#completed.delete(this.acked + 1)) this.acked++;
   }
 
-  /** Records finished waits, which a later command reports to the cluster. */
-  addSeen(...waits: number[]): void {
-    this.#seen.push(...waits);
+  /** Records a finished wait, which a later command reports to the cluster. */
+  addSeen(wait: number): void {
+    this.#seen.push(wait);
   }
 
-  takeSeen(): number[] {
-    return this.#seen.splice(0, MAX_SEEN);
+  takeSeen(): readonly number[] {
+    return this.#seen.length > 0 ? this.#seen.splice(0, MAX_SEEN) : NO_WAITS;
   }
 }

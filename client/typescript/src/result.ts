@@ -49,7 +49,7 @@ export function checkResult({ outcome, exitCode, message }: ResultOptions): Resu
 
 /** Validates the result in the options of a release. It returns undefined if they have none. */
 export function resultInOptions(options: ResultOptions): Result | undefined {
-  return Object.values(options).some(isSet) ? checkResult(options) : undefined;
+  return isSet(options.outcome ?? options.exitCode ?? options.message) ? checkResult(options) : undefined;
 }
 
 /**

@@ -61,6 +61,8 @@ export interface HoldListener {
  */
 export class Session implements Listener, CommandSession {
   readonly ref: readonly [id: Buffer, index: number];
+  /** The hexadecimal ID under which other clients see the session. The real ID is a secret. */
+  readonly publicId: string;
   readonly commands: Commands;
   /** The pending releases that carry a result or run in the background. */
   readonly reports: RunningWork = new RunningWork();
@@ -100,6 +102,7 @@ export class Session implements Listener, CommandSession {
   private constructor(context: SessionContext, id: Buffer, opened: Response) {
     const { config, transport } = context;
     this.ref = [id, opened.fields.number(1)];
+    this.publicId = publicIdOf(...this.ref);
     this.commands = new Commands(this, transport, context.clock);
     this.#context = context;
     this.#incarnation = opened.incarnation;
@@ -125,13 +128,6 @@ export class Session implements Listener, CommandSession {
     return this.#abandoned;
   }
 
-  /** The hexadecimal ID under which other clients see the session. The real ID is a secret. */
-  get publicId(): string {
-    const [id, index] = this.ref;
-    const hash = createHash("sha256").update(id).digest("hex");
-    return Buffer.from("publ").toString("hex") + index.toString(16).padStart(16, "0") + hash.slice(0, 8);
-  }
-
   get validUntil(): number {
     return this.#confirmed.sent + validityPeriod(this.#context.config.effectiveTTL);
   }
@@ -145,8 +141,8 @@ export class Session implements Listener, CommandSession {
   }
 
   /** Ends the session if its deadline has expired, and returns whether it is still open. */
-  check(): boolean {
-    if (this.#context.clock.now() >= this.validUntil) this.markLost("not confirmed by the cluster in time");
+  check(now: number = this.#context.clock.now()): boolean {
+    if (now >= this.validUntil) this.markLost("not confirmed by the cluster in time");
     return !this.signal.aborted;
   }
 
@@ -235,13 +231,14 @@ export class Session implements Listener, CommandSession {
   #checkClusterTime(clusterTime: number): boolean {
     const { clock, config } = this.#context;
     const confirmed = this.#confirmed;
+    const now = clock.now();
     if (
       confirmed.clusterTime > 0 &&
-      clusterTime - confirmed.clusterTime > 1.01 * (clock.now() - confirmed.sent) + safetyMargin(config.effectiveTTL)
+      clusterTime - confirmed.clusterTime > 1.01 * (now - confirmed.sent) + safetyMargin(config.effectiveTTL)
     ) {
       this.markLost("the local clock was paused");
     }
-    return this.check();
+    return this.check(now);
   }
 
   #tick(): void {
@@ -333,4 +330,9 @@ export class Session implements Listener, CommandSession {
   #report(state: SessionState): void {
     callLater(() => this.#context.config.onSession?.(state));
   }
+}
+
+function publicIdOf(id: Buffer, index: number): string {
+  const hash = createHash("sha256").update(id).digest("hex");
+  return Buffer.from("publ").toString("hex") + index.toString(16).padStart(16, "0") + hash.slice(0, 8);
 }

@@ -5,7 +5,7 @@ import { ignore } from "./abort.js";
 import { hasCode, LockdError, LockLostError, messageOf } from "./errors.js";
 import { callLater } from "./real-time.js";
 import type { Result } from "./result.js";
-import type { Blocker, Grant, Mode } from "./views.js";
+import { type Blocker, type Grant, type Mode, TRACE_SIZE } from "./views.js";
 import { warnOnce } from "./warnings.js";
 
 const SCOPE = "lockd";
@@ -117,9 +117,10 @@ class RecordedWait implements WaitSpan {
     this.#recorder = recorder;
     this.#attributes = { "lockd.lock.name": names[0], "lockd.lock.mode": mode };
     if (names.length > 1) this.#attributes["lockd.lock.names"] = [...names];
-    if (!isTraced(api)) return;
-    const options = { kind: api.SpanKind.CLIENT, attributes: { ...this.#attributes } };
-    this.#span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.wait", options);
+    this.#span = tracerOf(api)?.startSpan("lockd.lock.wait", {
+      kind: api.SpanKind.CLIENT,
+      attributes: this.#attributes,
+    });
     this.trace = encodeTrace(api, this.#span);
   }
 
@@ -140,7 +141,8 @@ class RecordedWait implements WaitSpan {
 
   granted({ token, previous }: Grant): void {
     this.#end("acquired", (span) => {
-      span.setAttributes({ ...grantAttributes(token, this.#session), "lockd.previous": previous.how });
+      describeGrant(span, token, this.#session);
+      span.setAttribute("lockd.previous", previous.how);
     });
   }
 
@@ -153,13 +155,15 @@ class RecordedWait implements WaitSpan {
     const { api } = this.#recorder;
     const { trace, context } = api;
     return isolated(() => {
-      if (!isTraced(api)) return new RecordedHold(this.#recorder, undefined);
-      const caller = trace.getActiveSpan()?.spanContext();
+      const tracer = tracerOf(api);
+      if (!tracer) return new RecordedHold(this.#recorder, undefined);
+      const active = context.active();
+      const caller = trace.getSpanContext(active);
       const hasCaller = caller && trace.isSpanContextValid(caller);
-      const parent = hasCaller || !this.#span ? context.active() : trace.setSpan(context.active(), this.#span);
+      const parent = hasCaller || !this.#span ? active : trace.setSpan(active, this.#span);
       const attributes = { ...this.#attributes, "lockd.lock.name": name }; // The request may name a pool.
-      const span = trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes }, parent);
-      if (span.isRecording()) span.setAttributes(grantAttributes(token, session));
+      const span = tracer.startSpan("lockd.lock.hold", { attributes }, parent);
+      if (span.isRecording()) describeGrant(span, token, session);
       return new RecordedHold(this.#recorder, span);
     });
   }
@@ -225,13 +229,13 @@ class RecordedHold implements HoldSpan {
 }
 
 /**
- * Reports whether there is a tracer provider, or a trace context to propagate. Many applications
+ * Returns a tracer if there is a tracer provider, or a trace context to propagate. Many applications
  * have the API only because another package depends on it.
  */
-function isTraced(api: typeof otel): boolean {
+function tracerOf(api: typeof otel): otel.Tracer | undefined {
   const tracers = api.trace.getTracerProvider();
-  if (!(tracers instanceof api.ProxyTracerProvider) || tracers.getDelegateTracer(SCOPE)) return true;
-  return api.trace.getActiveSpan() !== undefined;
+  if (!(tracers instanceof api.ProxyTracerProvider)) return tracers.getTracer(SCOPE);
+  return tracers.getDelegateTracer(SCOPE) ?? (api.trace.getActiveSpan() && tracers.getTracer(SCOPE));
 }
 
 /** Gives a span an error status and an `error.type`, and returns the attribute for the measurement. */
@@ -248,14 +252,19 @@ function waitErrorType(error: unknown): string {
   return kind ?? "canceled";
 }
 
-function grantAttributes(token: number, session: TracedSession | undefined): otel.Attributes {
-  return { "lockd.token": token, "lockd.session.id": session?.publicId };
+function describeGrant(span: otel.Span, token: number, session: TracedSession | undefined): void {
+  span.setAttribute("lockd.token", token);
+  if (session) span.setAttribute("lockd.session.id", session.publicId);
 }
 
+/** Returns undefined for an invalid context. The API's own check would read each ID a second time. */
 function encodeTrace(api: typeof otel, span: otel.Span | undefined): Buffer | undefined {
   const context = span?.spanContext();
-  if (!context || !api.isSpanContextValid(context)) return undefined;
-  return Buffer.concat([Buffer.from(context.traceId + context.spanId, "hex"), Uint8Array.of(context.traceFlags)]);
+  if (!context || context.traceId === api.INVALID_TRACEID || context.spanId === api.INVALID_SPANID) return undefined;
+  const trace = Buffer.allocUnsafe(TRACE_SIZE);
+  const length = trace.write(context.traceId + context.spanId, "hex");
+  trace[length] = context.traceFlags;
+  return length === TRACE_SIZE - 1 ? trace : undefined;
 }
 
 /** Calls into the application's telemetry, whose exceptions must not affect a lock. */

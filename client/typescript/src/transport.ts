@@ -1,7 +1,7 @@
 import { backoff, onAbort, Scope, type Signal, sleep } from "./abort.js";
 import type { Clock } from "./clock.js";
 import type { Config } from "./config.js";
-import type { Connection } from "./connection.js";
+import { type Connection, MAX_FRAMES_PER_WRITE } from "./connection.js";
 import type { Dialer } from "./dialer.js";
 import { LockdError, wireError } from "./errors.js";
 import { IdMap } from "./id-map.js";
@@ -71,6 +71,8 @@ interface Call {
   id: number;
   request: Request;
   result: PromiseWithResolvers<Response>;
+  onAbort: Disposable;
+  leaseToken: number;
   /** The number of attempts without a definite response. */
   inDoubt: number;
   firstSent: number | undefined;
@@ -154,33 +156,43 @@ export class Transport {
   }
 
   /** Sends an idempotent request, retrying until it completes or the signal aborts. */
-  async request(request: Request, signal: Signal = this.#closed): Promise<Response> {
-    this.#closed.throwIfAborted();
-    signal.throwIfAborted();
+  request(request: Request, signal: Signal = this.#closed): Promise<Response> {
+    if (this.#closed.aborted) return Promise.reject(this.#closed.reason);
+    if (signal.aborted) return Promise.reject(signal.reason);
     const call: Call = {
       id: ++this.#lastCallId,
       request,
       result: Promise.withResolvers(),
+      onAbort: onAbort(signal, () => this.#reject(call, signal.reason)),
+      leaseToken: leaseTokenOf(request),
       inDoubt: 0,
       firstSent: undefined,
       revoked: undefined,
     };
     this.#calls.add(call.id, call);
-    const leaseToken = leaseTokenOf(request);
-    if (leaseToken) this.#leaseCalls.add(leaseToken, call);
+    if (call.leaseToken) this.#leaseCalls.add(call.leaseToken, call);
     this.#updateLingering();
-    const listener = onAbort(signal, () => call.result.reject(signal.reason));
     try {
       for (const state of this.#states.values()) if (!state.drained) this.#send(state, call, 0);
       if (this.#states.size === 0) void this.#dial();
-      return await call.result.promise;
-    } finally {
-      listener[Symbol.dispose]();
-      this.#calls.take(call.id);
-      if (leaseToken) this.#leaseCalls.delete(leaseToken, call);
-      if (call.inDoubt > 0) request.onInDoubt?.();
-      this.#updateLingering();
+    } catch (error) {
+      this.#reject(call, error);
     }
+    return call.result.promise;
+  }
+
+  #reject(call: Call, reason: unknown): void {
+    call.result.reject(reason);
+    this.#remove(call);
+  }
+
+  /** Forgets a call that has its result. */
+  #remove(call: Call): void {
+    if (!this.#calls.take(call.id)) return;
+    call.onAbort[Symbol.dispose]();
+    if (call.leaseToken) this.#leaseCalls.delete(call.leaseToken, call);
+    if (call.inDoubt > 0) call.request.onInDoubt?.();
+    this.#updateLingering();
   }
 
   /** Resolves when the requests so far have been written, or at once without a connection. */
@@ -368,12 +380,16 @@ export class Transport {
     try {
       this.listener?.handleConnect(connection);
       for (const call of this.#calls.values()) this.#send(state, call, 0);
-      for (;;) {
-        const message = await connection.read();
+      for (let batch = 1; ; batch++) {
+        const next = connection.read();
+        if (next instanceof Promise) batch = 1;
+        const message = next instanceof Promise ? await next : next;
         if (!this.#states.has(connection)) return;
         this.#receive(state, message);
         probe.recordMessage(state.inFlight.size > 0);
         if (state.inFlight.size === 0) state.drained?.resolve();
+        // The callers of a batch send their next requests first, so the node works during the next batch.
+        if (batch % MAX_FRAMES_PER_WRITE === 0) await afterMicrotasks();
       }
     } catch {
       if (this.#states.has(connection)) this.#dialer.ranking.penalize(connection.node);
@@ -418,7 +434,7 @@ export class Transport {
     if (type === Type.Failure) {
       const error = wireError(fields.number(1), fields.string(4));
       if (definite && error.code !== "unavailable") {
-        call.result.reject(error);
+        this.#reject(call, error);
       } else {
         this.#lastFailure = error.message;
         const busy = fields.number(1) === Code.Overloaded || fields.number(1) === Code.DiskFull;
@@ -437,10 +453,11 @@ export class Transport {
       sent,
       firstSent: call.firstSent ?? sent,
     });
+    this.#remove(call);
   }
 
   #send(state: ConnectionState, call: Call, attempt: number): void {
-    const { type, trace, fields, attempts, orderKey } = call.request;
+    const { type, trace, attempts, orderKey } = call.request;
     const earlier = orderKey === undefined ? undefined : state.retries.get(orderKey);
     if (earlier) return void earlier.calls.push(call);
     const id = ++this.#lastId;
@@ -449,7 +466,7 @@ export class Transport {
     call.inDoubt++;
     if (attempts) attempts.effective++;
     state.inFlight.add(id, { call, sent, attempt });
-    state.connection.send(type, [id, trace ?? null, ...fields()]);
+    state.connection.send(type, call.request.fields().toSpliced(0, 0, id, trace ?? null));
     state.probe.expectResponse();
     this.#responseTimer.start();
   }
@@ -487,7 +504,7 @@ export class Transport {
   }
 
   #rejectAll(reason: unknown): void {
-    for (const call of this.#calls.values()) call.result.reject(reason);
+    for (const call of this.#calls.values()) this.#reject(call, reason);
   }
 }
 

@@ -1,7 +1,7 @@
 // Result types for queries, and functions that decode them from messages.
 
 import { createHash } from "node:crypto";
-import { LockBrokenError, wireError } from "./errors.js";
+import { describeWireCode, LockBrokenError, wireError } from "./errors.js";
 import { decode, type Value } from "./msgpack.js";
 import { wallClock } from "./real-time.js";
 import { OUTCOMES, type Result } from "./result.js";
@@ -14,7 +14,7 @@ const LOSS_REASONS: readonly EndReason[] = ["expired", "broken", "forgotten"];
 const VALIDITIES = ["valid", "stale", "free"] as const;
 const LIVENESS_STATES = ["unknown", "connected", "unresponsive", "disconnected", "lease"] as const;
 /** The size of a trace context: a trace ID, a span ID and one byte of flags. */
-const TRACE_SIZE = 25;
+export const TRACE_SIZE = 25;
 const TRACE_ID_SIZE = 16;
 
 export type Mode = (typeof MODES)[number];
@@ -156,7 +156,8 @@ export function checkOutcome(outcome: Fields, ...names: string[]): Fields {
     .map((step) => `${readClientInfo(step.bytes(3)).identity} waits for ${step.string(2)}`);
   const holder = outcome.string(9);
   const detail = holder ? `held by ${quote(holder)}` : cycle.join(", ");
-  throw wireError(code, [names.join(", "), wireError(code).message, detail].filter(Boolean).join(": "), holder);
+  const [, problem] = describeWireCode(code);
+  throw wireError(code, [names.join(", "), problem, detail].filter(Boolean).join(": "), holder);
 }
 
 /** Quotes text from another client. JSON alone leaves some control characters unescaped. */
@@ -228,7 +229,9 @@ export function readClientInfo(metadata: Buffer, account = ""): ClientInfo {
 
 /** Returns the properties whose values are non-empty strings. */
 export function omitEmpty<K extends string>(properties: Record<K, string | undefined>): Partial<Record<K, string>> {
-  return Object.fromEntries(Object.entries(properties).filter(([, value]) => value)) as Partial<Record<K, string>>;
+  const present: Partial<Record<K, string>> = {};
+  for (const key in properties) if (properties[key]) present[key] = properties[key];
+  return present;
 }
 
 function readLiveness(liveness: Fields): Liveness {

@@ -71,6 +71,7 @@ export const NO_ID: Buffer = Buffer.alloc(16);
 export const FOREVER: bigint = 2n ** 63n - 1n;
 
 const MAX_FRAME = 1 << 20;
+const NO_VALUES: readonly Value[] = [];
 
 /** Reports whether two cluster incarnations differ. NO_ID, which a new node may send, matches any. */
 export function incarnationsDiffer(a: Buffer, b: Buffer): boolean {
@@ -122,7 +123,7 @@ export class Fields {
   }
 
   struct(position: number): Fields {
-    return new Fields(this.#values[position] ?? []);
+    return new Fields(this.#values[position] ?? NO_VALUES);
   }
 
   structs(position: number): Fields[] {
@@ -197,23 +198,29 @@ export class MessageReader {
     this.#arrival?.resolve();
   }
 
-  /** Returns the next message. Calls must not overlap. */
-  async read(): Promise<Message> {
-    let length = this.#frameLength();
-    while (length === undefined) {
-      if (this.#error) throw this.#error;
-      this.#arrival = Promise.withResolvers<void>();
-      this.#resume();
-      await this.#arrival.promise;
-      this.#arrival = undefined;
-      length = this.#frameLength();
-    }
+  /** Returns the next message, or a promise if it has to wait. Calls must not overlap. */
+  read(): Message | Promise<Message> {
+    const length = this.#frameLength();
+    if (length === undefined) return this.#readAfterArrival();
     this.#batch -= length;
     if (this.#batch < 0) {
       this.#batch = BATCH_SIZE - length;
       const pause = this.#slice.check();
-      if (pause) await pause;
+      if (pause) return pause.then(() => this.#take(length));
     }
+    return this.#take(length);
+  }
+
+  async #readAfterArrival(): Promise<Message> {
+    if (this.#error) throw this.#error;
+    this.#arrival = Promise.withResolvers<void>();
+    this.#resume();
+    await this.#arrival.promise;
+    this.#arrival = undefined;
+    return this.read();
+  }
+
+  #take(length: number): Message {
     const start = this.#offset + 4;
     this.#offset = start + length;
     return { type: this.#buffer.readUInt8(start), fields: new Fields(decode(this.#buffer, start + 1, this.#offset)) };

@@ -39,7 +39,7 @@ test("a reader without demand pauses its stream, and returns its messages before
   reader.end(new Error("reset"));
   reader.end(new Error("closed"));
   assert.equal((await reader.read()).fields.bytes(0).toString(), "last");
-  await assert.rejects(reader.read(), /reset/);
+  await assert.rejects(async () => reader.read(), /reset/);
 });
 
 test("example frames from the specification can be read one byte at a time", async () => {
@@ -47,7 +47,7 @@ test("example frames from the specification can be read one byte at a time", asy
   const reader = readerOf(Array.from(Buffer.concat(frames), (byte) => Buffer.of(byte)));
   const types: number[] = [];
   for (const _ of frames) types.push((await reader.read()).type);
-  await assert.rejects(reader.read(), /end of the stream/);
+  await assert.rejects(async () => reader.read(), /end of the stream/);
   assert.deepEqual(
     types,
     frames.map((frame) => frame[4]),
@@ -73,7 +73,7 @@ test("values round-trip at each width boundary", () => {
 test("malformed input is rejected", async () => {
   for (const hex of ["ddffffffff", "c6ffffffff", "0000", "c1", `${"91".repeat(9)}00`])
     assert.throws(() => decode(Buffer.from(hex, "hex")), /msgpack/);
-  await assert.rejects(readerOf([Buffer.from("HTTP/1.1 400")]).read(), /not a lockd client port/);
+  await assert.rejects(async () => readerOf([Buffer.from("HTTP/1.1 400")]).read(), /not a lockd client port/);
 });
 
 test("settings are normalized and validated", () => {
