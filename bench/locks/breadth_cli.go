@@ -55,9 +55,9 @@ func (c cli) lockActions(ctx context.Context) actions {
 	const exitNotAcquired = 75
 	run := func(args ...string) error { return errorOf(c.output(ctx, args...)) }
 	pair := func(l *lane) error { return c.lock(ctx, l.name) }
-	refuse := func(flag string) func(*lane) error {
+	refuse := func(flags ...string) func(*lane) error {
 		return func(*lane) error {
-			err := c.lock(ctx, busyLock, flag)
+			err := c.lock(ctx, append(flags, busyLock)...)
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitNotAcquired {
 				return nil
 			}
@@ -76,6 +76,8 @@ func (c cli) lockActions(ctx context.Context) actions {
 		"handover":     pair,
 		"refused":      refuse("--try"),
 		"wait-timeout": refuse("--wait=1ms"),
+		"priority":     refuse("--wait=1ms", "--priority=1"),
+		"min-hold":     func(l *lane) error { return c.lock(ctx, l.newName(), "--at-least=1s") }, // the minimum
 		"time-limit":   func(l *lane) error { return c.lock(ctx, l.name, "--at-most=1h") },
 		"shared":       func(*lane) error { return c.lock(ctx, readersLock, "--shared") },
 		"semaphore":    func(*lane) error { return c.lock(ctx, semaphoreLock, fmt.Sprint("--slots=", semaphoreSlots)) },
@@ -95,6 +97,11 @@ func (c cli) lockActions(ctx context.Context) actions {
 		"lease": func(l *lane) error {
 			l.state = nil
 			return withLease(l, func(ref string) error { return run("lease", "release", ref) })
+		},
+		"lease-delay": func(l *lane) error {
+			return withLease(&lane{name: l.newName()}, func(ref string) error {
+				return run("lease", "release", ref, "--after="+shortDelay.String())
+			})
 		},
 		"lease-renew": func(l *lane) error {
 			return withLease(l, func(ref string) error { return run("lease", "renew", ref, ttl) })

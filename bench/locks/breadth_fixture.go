@@ -21,6 +21,7 @@ const (
 	jobsPrefix     = "jobs/"      // has a crowd of jobs that have succeeded
 	semaphoreSlots = 100_000
 	jobSchedule    = "@yearly UTC"
+	shortDelay     = 10 * time.Millisecond // a minimum hold, a delay of a release or a settle time
 	// fixtureTTL is long, so that keepalives add no measurable cost.
 	fixtureTTL = 10 * time.Minute
 )

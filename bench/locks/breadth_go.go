@@ -76,6 +76,8 @@ func (c goClient) lockActions(ctx context.Context) actions {
 		"time-limit":   func(l *lane) error { return c.WithLock(ctx, l.name, noWork, client.AtMost(time.Hour)) },
 		"refused":      func(*lane) error { return expectBusy(errorOf(c.TryLock(ctx, busyLock))) },
 		"wait-timeout": func(*lane) error { return expectBusy(c.pair(ctx, busyLock, briefly)) },
+		"priority":     func(*lane) error { return expectBusy(c.pair(ctx, busyLock, briefly, client.Priority(1))) },
+		"min-hold":     func(l *lane) error { return c.WithLock(ctx, l.newName(), noWork, client.AtLeast(shortDelay)) },
 		"shared":       func(*lane) error { return c.pair(ctx, readersLock, client.Shared()) },
 		"semaphore":    func(*lane) error { return c.pair(ctx, semaphoreLock, client.Slots(semaphoreSlots)) },
 		"set-slots":    func(*lane) error { return c.SetSlots(ctx, semaphoreLock, semaphoreSlots) },
@@ -126,6 +128,13 @@ func (c goClient) lockActions(ctx context.Context) actions {
 		"election": func(l *lane) error {
 			return c.Lead(ctx, l.name, func(context.Context, *client.Leadership) error { return nil })
 		},
+		"shard": func(l *lane) error {
+			if err := c.SetPool(ctx, l.name, client.PoolConfig{Count: 1, Settle: shortDelay}); err != nil {
+				return err
+			}
+			work := func(context.Context, *client.Lock) error { return c.DeletePool(ctx, l.name) }
+			return expectError(c.RunShards(ctx, l.name, work), client.ErrNoPool)
+		},
 		"pool-set": func(l *lane) error {
 			return errors.Join(c.SetPool(ctx, l.name, client.PoolConfig{Count: 8}), c.DeletePool(ctx, l.name))
 		},
@@ -156,6 +165,13 @@ func (c goClient) leaseActions(ctx context.Context) actions {
 				return err
 			}
 			return lease.Release(ctx)
+		},
+		"lease-delay": func(l *lane) error {
+			lease, err := c.AcquireLease(ctx, l.newName(), fixtureTTL)
+			if err != nil {
+				return err
+			}
+			return lease.ReleaseAfter(ctx, shortDelay)
 		},
 		"lease-renew": func(l *lane) error {
 			return withLease(l, func(lease *client.Lease) error { return lease.Renew(ctx, fixtureTTL) })

@@ -88,6 +88,15 @@ func (c httpAPI) lockActions(ctx context.Context) actions {
 				func(lease httpLease) error { return errorOf(c.call(ctx, method, lease.URL, parameters, status)) })
 		}
 	}
+	pairOnNewLock := func(acquire, release object) func(*lane) error {
+		return func(l *lane) error {
+			lease, err := c.acquire(ctx, lockPath(l.newName()), acquire)
+			if err != nil {
+				return err
+			}
+			return c.release(ctx, lease, release)
+		}
+	}
 	slots := object{"slots": semaphoreSlots}
 	return actions{
 		keepOperation:  func(l *lane) error { return errorOf(c.acquire(ctx, lockPath(l.newName()), nil)) },
@@ -100,16 +109,12 @@ func (c httpAPI) lockActions(ctx context.Context) actions {
 		"pool-item":    func(*lane) error { return c.pair(ctx, "/v1/pools/"+itemPool+"/acquire", nil) },
 		"refused":      refuse(busyLock, nil, "why"),
 		"wait-timeout": refuse(busyLock, object{"wait": "1ms"}, "why"),
+		"priority":     refuse(busyLock, object{"wait": "1ms", "priority": 1}, "why"),
 		"job-skipped":  refuse(jobsPrefix+"0", object{"every": jobSchedule}, "skipped"),
 		"lease-renew":  update(http.MethodPut, object{"ttl": fixtureTTL.String()}, http.StatusOK),
 		"lease-value":  update(http.MethodPatch, object{"value": laneValue}, http.StatusNoContent),
-		"job-run": func(l *lane) error {
-			lease, err := c.acquire(ctx, lockPath(l.newName()), object{"every": jobSchedule})
-			if err != nil {
-				return err
-			}
-			return c.release(ctx, lease, object{"exit_code": 0})
-		},
+		"job-run":      pairOnNewLock(object{"every": jobSchedule}, object{"exit_code": 0}),
+		"lease-delay":  pairOnNewLock(nil, object{"after": shortDelay.String()}),
 		"break": func(l *lane) error {
 			lease, err := c.acquire(ctx, lockPath(l.name), nil)
 			if err != nil {
@@ -149,6 +154,7 @@ func (c httpAPI) readActions(ctx context.Context, f fixture) actions {
 		"session":        get("/v1/sessions/"+f.Session, "holds"),
 		"top":            get("/v1/top", busyLock),
 		"status":         get("/v1/cluster", "leader"),
+		"timeline":       get("/v1/timeline?name="+busyLock, "minutes"),
 		"metrics":        get("/metrics", "lockd_raft_commit_index"),
 		"pool-status":    get("/v1/pools/"+itemPool, "held"),
 		"job-status":     get("/v1/jobs?prefix="+jobsPrefix, fmt.Sprint(jobsPrefix, f.Crowd-1)),

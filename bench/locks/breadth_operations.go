@@ -78,10 +78,12 @@ var operations = []operation{
 	{name: "block", interfaces: libraries},
 	{name: "background", interfaces: libraries}, // a pair that does not wait for its release
 	{name: "time-limit", interfaces: libraries + " cli"},
+	{name: "min-hold", interfaces: libraries + " cli"},             // a block that keeps a new lock briefly
 	{name: "traced", interfaces: libraries + " cli", traced: true}, // a pair
 	{name: "connect", interfaces: libraries},                       // a pair on a new client
 	{name: "refused", interfaces: allInterfaces},                   // a try on "busy"
 	{name: "wait-timeout", interfaces: native},                     // a wait of 1 ms for "busy"
+	{name: "priority", interfaces: native},                         // the same at the front of the queue
 	{name: "handover", interfaces: native, contended: true},        // a pair that waits in a queue
 	{name: "successor", interfaces: libraries, contended: true},    // the same with a read and a nomination
 	{name: "shared", interfaces: native},                           // on "readers"
@@ -95,7 +97,8 @@ var operations = []operation{
 	{name: "break", interfaces: native}, // an acquisition and its immediate break
 
 	{name: "lease", interfaces: libraries + " cli"},
-	{name: "lease-id", interfaces: "http"}, // a pair with an id
+	{name: "lease-delay", interfaces: native}, // a lease on a new lock, released after 10 ms
+	{name: "lease-id", interfaces: "http"},    // a pair with an id
 	{name: "lease-renew", interfaces: allInterfaces},
 	{name: "lease-value", interfaces: native + " kubernetes"},
 	{name: "lease-take", interfaces: libraries + " cli"},
@@ -109,6 +112,7 @@ var operations = []operation{
 
 	{name: "pool-item", interfaces: native}, // any item of "pool"
 	{name: "pool-set", interfaces: native},  // a new pool of eight items and its deletion
+	{name: "shard", interfaces: libraries},  // a new pool, and a member whose only shard deletes it
 	{name: "pool-status", interfaces: diagnostics},
 
 	{name: "get", interfaces: allInterfaces}, // of "busy"
@@ -119,6 +123,7 @@ var operations = []operation{
 	{name: "session", interfaces: diagnostics}, // the holder of "busy" with its locks
 	{name: "top", interfaces: diagnostics},
 	{name: "status", interfaces: diagnostics},
+	{name: "timeline", interfaces: "http"},             // the web UI's chart for "busy"
 	{name: "metrics", interfaces: "http", maxLanes: 2}, // a node serves four scrapes at a time
 
 	{name: "guard-gate", interfaces: libraries},    // a request under "busy"

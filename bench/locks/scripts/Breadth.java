@@ -1,6 +1,7 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.github.lockd.BreakOptions;
+import io.github.lockd.ErrorCode;
 import io.github.lockd.EventStream;
 import io.github.lockd.Hold;
 import io.github.lockd.Leader;
@@ -12,6 +13,7 @@ import io.github.lockd.LockdClient;
 import io.github.lockd.LockdClientBuilder;
 import io.github.lockd.NamedLock;
 import io.github.lockd.PoolConfig;
+import io.github.lockd.RejectedException;
 import io.github.lockd.TokenStatus;
 import io.github.lockd.Value;
 import io.github.lockd.Watch;
@@ -46,6 +48,7 @@ public final class Breadth {
     private static final int POOL_SIZE = 8;
     private static final String SCHEDULE = "@yearly UTC";
     private static final Duration TTL = Duration.ofMinutes(10);
+    private static final Duration SHORT_DELAY = Duration.ofMillis(10);
     private static final Value VALUE = Value.of("10.0.0.8:8080");
     private static final String TRACE_PARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
@@ -139,7 +142,9 @@ public final class Breadth {
             case "time-limit" -> lane -> block(lock(lane).atMost(Duration.ofHours(1)));
             case "connect" -> this::connect;
             case "refused" -> lane -> expect(client.getLock(BUSY).tryAcquire().isEmpty());
-            case "wait-timeout" -> lane -> expect(client.getLock(BUSY).tryAcquire(Duration.ofMillis(1)).isEmpty());
+            case "wait-timeout" -> lane -> waitBriefly(client.getLock(BUSY));
+            case "priority" -> lane -> waitBriefly(client.getLock(BUSY).priority(1));
+            case "min-hold" -> lane -> block(client.getLock(lane.newName()).minHold(SHORT_DELAY));
             case "successor" -> this::handOver;
             case "shared" -> lane -> pair(client.getLock("readers").shared());
             case "semaphore" -> lane -> pair(client.getSemaphore("semaphore", SLOTS));
@@ -150,12 +155,14 @@ public final class Breadth {
             case "set-value" -> lane -> ownHold(lane).setValue(VALUE);
             case "break" -> this::breakLock;
             case "lease" -> lane -> lock(lane).lease(TTL).release();
+            case "lease-delay" -> lane -> client.getLock(lane.newName()).lease(TTL).releaseAfter(SHORT_DELAY);
             case "lease-renew" -> lane -> ownLease(lane).renew(TTL);
             case "lease-value" -> lane -> ownLease(lane).setValue(VALUE);
             case "lease-take" -> lane -> lane.lease = client.takeLease(ownLease(lane).ref(), TTL);
             case "election" -> lane -> client.getElection(lane.name).lead(Hold::check);
             case "pool-item" -> lane -> pair(client.getLock("pool").anyItem());
             case "pool-set" -> this::setPool;
+            case "shard" -> this::runShard;
             case "job-run" -> lane -> expect(client.runOnce(lane.newName(), SCHEDULE).run(Hold::check));
             case "job-skipped" -> lane -> expect(!client.runOnce("jobs/0", SCHEDULE).run(Hold::check));
             default -> readAction(operation);
@@ -202,6 +209,10 @@ public final class Breadth {
         lock.withLock(hold -> {});
     }
 
+    private static void waitBriefly(NamedLock lock) throws InterruptedException {
+        expect(lock.tryAcquire(Duration.ofMillis(1)).isEmpty());
+    }
+
     private Hold ownHold(Lane lane) throws InterruptedException {
         if (lane.holds.isEmpty()) {
             lane.holds.add(lock(lane).acquire());
@@ -239,6 +250,16 @@ public final class Breadth {
     private void setPool(Lane lane) throws InterruptedException {
         client.setPool(lane.name, PoolConfig.of(POOL_SIZE));
         client.deletePool(lane.name);
+    }
+
+    private void runShard(Lane lane) throws InterruptedException {
+        client.setPool(lane.name, PoolConfig.of(1).withSettle(SHORT_DELAY));
+        try {
+            client.runShards(lane.name, shard -> client.deletePool(lane.name));
+            expect(false);
+        } catch (RejectedException e) {
+            expect(e.code() == ErrorCode.NO_POOL);
+        }
     }
 
     private void observe() throws InterruptedException {

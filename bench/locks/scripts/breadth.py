@@ -30,6 +30,7 @@ SLOTS = 100_000
 SCHEDULE = "@yearly UTC"
 TTL = 600
 VALUE = "10.0.0.8:8080"
+SHORT_DELAY = "10ms"
 MAX_THREADS = 1000
 
 # The options of the operations that are one block, and the lock if it is not the lane's own.
@@ -47,6 +48,7 @@ BLOCKS: dict[str, tuple[str | None, lockd.LockOptions]] = {
 REFUSALS: dict[str, tuple[str, lockd.LockOptions, type[lockd.Error]]] = {
     "refused": (BUSY, {"wait": 0}, lockd.NotAcquired),
     "wait-timeout": (BUSY, {"wait": 0.001}, lockd.NotAcquired),
+    "priority": (BUSY, {"wait": 0.001, "priority": 1}, lockd.NotAcquired),
     "job-skipped": ("jobs/0", {"every": SCHEDULE}, lockd.Skipped),
 }
 
@@ -174,7 +176,7 @@ class Tracing:
 
 
 class Blocking:
-    """The operations of lockd.Client. Each method has the name of its operation."""
+    """The operations of lockd.Client. Each run method has the name of its operation."""
 
     def __init__(self, job: Job, tracing: Tracing) -> None:
         self.job, self.tracing = job, tracing
@@ -210,6 +212,10 @@ class Blocking:
         self.run_pair(lane)
         self.tracing.replay()
 
+    def run_min_hold(self, lane: Lane) -> None:
+        with self.client.lock(lane.new_name(), at_least=SHORT_DELAY):
+            pass
+
     def run_connect(self, lane: Lane) -> None:
         with lockd.Client(self.job["Endpoints"], ttl=TTL) as client, client.lock(lane.name):
             pass
@@ -242,6 +248,9 @@ class Blocking:
     def run_lease(self, lane: Lane) -> None:
         self.client.lease(lane.name, ttl=TTL).release()
 
+    def run_lease_delay(self, lane: Lane) -> None:
+        self.client.lease(lane.new_name(), ttl=TTL).release(after=SHORT_DELAY)
+
     def own_lease(self, lane: Lane) -> lockd.LeasedLock:
         lease: lockd.LeasedLock = lane.state or self.client.lease(lane.name, ttl=TTL)
         lane.state = lease
@@ -271,6 +280,11 @@ class Blocking:
     def run_pool_set(self, lane: Lane) -> None:
         self.client.set_pool(lane.name, count=8)
         self.client.delete_pool(lane.name)
+
+    def run_shard(self, lane: Lane) -> None:
+        self.client.set_pool(lane.name, count=1, settle=SHORT_DELAY)
+        with expect_error(lockd.NoPool):
+            self.client.run_shards(lane.name, lambda _: self.client.delete_pool(lane.name))
 
     def run_get(self, _: Lane) -> None:
         info = self.client.get(BUSY)
@@ -310,7 +324,7 @@ class Blocking:
 
 
 class Asyncio:
-    """The operations of lockd.AsyncClient. Each method has the name of its operation."""
+    """The operations of lockd.AsyncClient. Each run method has the name of its operation."""
 
     def __init__(self, job: Job) -> None:
         self.job = job
@@ -341,6 +355,10 @@ class Asyncio:
         await (await self.client.lock(lane.name)).release()
 
     run_traced = run_pair
+
+    async def run_min_hold(self, lane: Lane) -> None:
+        async with self.client.lock(lane.new_name(), at_least=SHORT_DELAY):
+            pass
 
     async def run_connect(self, lane: Lane) -> None:
         async with lockd.AsyncClient(self.job["Endpoints"], ttl=TTL) as client, client.lock(lane.name):
@@ -375,6 +393,9 @@ class Asyncio:
     async def run_lease(self, lane: Lane) -> None:
         await (await self.client.lease(lane.name, ttl=TTL)).release()
 
+    async def run_lease_delay(self, lane: Lane) -> None:
+        await (await self.client.lease(lane.new_name(), ttl=TTL)).release(after=SHORT_DELAY)
+
     async def own_lease(self, lane: Lane) -> lockd.AsyncLeasedLock:
         lease: lockd.AsyncLeasedLock = lane.state or await self.client.lease(lane.name, ttl=TTL)
         lane.state = lease
@@ -407,6 +428,11 @@ class Asyncio:
     async def run_pool_set(self, lane: Lane) -> None:
         await self.client.set_pool(lane.name, count=8)
         await self.client.delete_pool(lane.name)
+
+    async def run_shard(self, lane: Lane) -> None:
+        await self.client.set_pool(lane.name, count=1, settle=SHORT_DELAY)
+        with expect_error(lockd.NoPool):
+            await self.client.run_shards(lane.name, lambda _: self.client.delete_pool(lane.name))
 
     async def run_get(self, _: Lane) -> None:
         info = await self.client.get(BUSY)

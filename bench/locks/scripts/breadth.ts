@@ -51,6 +51,7 @@ const SLOTS = 100_000;
 const SCHEDULE = "@yearly UTC";
 const TTL = "10m";
 const VALUE = "10.0.0.8:8080";
+const SHORT_DELAY = "10ms";
 const NANOS_PER_MILLI = 1e6;
 
 const input = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
@@ -142,12 +143,15 @@ const actions: Record<string, (lane: Lane) => Promise<unknown>> = {
   "time-limit": ({ name }) => client.withLock(name, noWork, { atMost: "1h" }),
   refused: async () => assert.equal(await client.tryLock(BUSY), undefined),
   "wait-timeout": async () => assert.equal(await client.tryLock(BUSY, { wait: "1ms" }), undefined),
+  priority: async () => assert.equal(await client.tryLock(BUSY, { wait: "1ms", priority: 1 }), undefined),
+  "min-hold": (lane) => client.withLock(newName(lane), noWork, { atLeast: SHORT_DELAY }),
   shared: () => pair("readers", { shared: true }),
   semaphore: () => pair("semaphore", { slots: SLOTS }),
   several: ({ name }) => pair([`${name}-a`, `${name}-b`, `${name}-c`, `${name}-d`]),
   nested: ({ name }) => client.withLock(name, () => client.withLock(`${name}-inner`, noWork)),
   reentered: ({ name }) => client.withLock(name, () => client.withLock(name, noWork, reentrant), reentrant),
   lease: async ({ name }) => (await client.lease(name, { ttl: TTL })).release(),
+  "lease-delay": async (lane) => (await client.lease(newName(lane), { ttl: TTL })).release({ after: SHORT_DELAY }),
   "lease-renew": async (lane) => (await ownLease(lane)).renew(),
   "lease-value": async (lane) => (await ownLease(lane)).setValue(VALUE),
   election: async ({ name }) => assert(await client.lead(name, (lock) => lock.held)),
@@ -182,6 +186,11 @@ const actions: Record<string, (lane: Lane) => Promise<unknown>> = {
   },
   async "lease-take"(lane) {
     lane.lease = await client.takeLease((await ownLease(lane)).ref, { ttl: TTL });
+  },
+  async shard({ name }) {
+    await client.setPool(name, { count: 1, settle: SHORT_DELAY });
+    const member = client.runShards(name, () => client.deletePool(name));
+    await assert.rejects(member, { code: "no-pool" });
   },
   async list() {
     let count = 0;
