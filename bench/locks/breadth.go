@@ -90,7 +90,7 @@ func measureBreadth(
 	if err := errors.Join(small.open(ctx, j), large.open(ctx, j)); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(small.measureIdle(ctx, s), large.measureIdle(ctx, s)); err != nil {
+	if err := errors.Join(small.measureIdle(ctx, s.Repeats), large.measureIdle(ctx, s.Repeats)); err != nil {
 		return nil, err
 	}
 	m := metrics{}
@@ -212,17 +212,17 @@ func (s *stage) worker(ctx context.Context, traced bool) (*worker, error) {
 
 // measureIdle measures the servers' idle load once the worker has its unrelated holds. It takes the
 // lowest of several windows, because the setup causes work that ends later.
-func (s *stage) measureIdle(ctx context.Context, scale scale) error {
+func (s *stage) measureIdle(ctx context.Context, windows int) error {
 	w, err := s.worker(ctx, false)
 	if err != nil {
 		return err
 	}
 	var loads []float64
-	for range scale.Repeats {
-		const windows = 4 // covers several heartbeats
+	for range windows {
+		const window = 250 * time.Millisecond // covers several heartbeats
 		start := time.Now()
 		before, beforeErr := s.readCounters(ctx, w)
-		sleepErr := rig.Sleep(ctx, windows*scale.Window)
+		sleepErr := rig.Sleep(ctx, window)
 		after, err := s.readCounters(ctx, w)
 		if err := errors.Join(beforeErr, sleepErr, err); err != nil {
 			return err
