@@ -20,6 +20,8 @@ import (
 //  5. A shard that is being broken, or whose item was removed, must be released. After a change of
 //     the count, all shards must be released before any is granted, because applications map keys to
 //     shards by the count.
+//  6. No move starts on behalf of a member that is paused. A member pauses briefly after its first
+//     shard (startTrial), and for longer after its work has failed (pauseMember).
 //
 // A moving shard stays valid until its owner releases it. See retryElsewhere for failed shards.
 
