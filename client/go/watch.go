@@ -158,6 +158,9 @@ func Prefix() WatchOption { return func(w *watcher) { w.request.Prefix = true } 
 // waiter, and then [EventCurrent].
 func Current() WatchOption { return func(w *watcher) { w.request.InitialState = true } }
 
+// omitWaiters is a WatchOption that lets the node omit the waiters and their events.
+func omitWaiters(w *watcher) { w.request.OmitWaiters = true }
+
 // After resumes a watch after the event with revision r. It is ignored if [Current] is also set.
 func After(r Revision) WatchOption { return func(w *watcher) { w.revision = r } }
 
@@ -401,7 +404,7 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 	return func(yield func(Leader, error) bool) {
 		var leader, lastReported Leader
 		first, syncing := true, false
-		for e, err := range c.Watch(ctx, name, Current()) {
+		for e, err := range c.Watch(ctx, name, Current(), omitWaiters) {
 			switch {
 			case err != nil:
 				yield(Leader{}, asError(err).withOp(opObserve, name))

@@ -247,6 +247,31 @@ func (t *Table) CheckToken(name string, token uint64) Check {
 // Lock returns a view of the named lock with up to limit holders and up to limit waiters. If the
 // lock does not exist, ok is false.
 func (t *Table) Lock(name string, limit int) (v View, ok bool) {
+	if v, ok = t.LockHolders(name, limit); ok {
+		v.Waiters = t.Waiters(name, limit)
+	}
+	return v, ok
+}
+
+// Waiters returns the first waiters of the named lock, at most limit of them.
+func (t *Table) Waiters(name string, limit int) (waiters []Waiter) {
+	l := t.locks.byName[name]
+	if l == nil || l.expanded == nil {
+		return nil
+	}
+	for w := range l.expanded.queue.all {
+		if len(waiters) >= limit {
+			break
+		}
+		if t.isWaiting(w) {
+			waiters = append(waiters, waiterView(w))
+		}
+	}
+	return waiters
+}
+
+// LockHolders is like [Table.Lock], but lists no waiters.
+func (t *Table) LockHolders(name string, limit int) (v View, ok bool) {
 	l := t.locks.byName[name]
 	if l == nil || !t.inUse(l) {
 		return View{}, false
@@ -270,14 +295,6 @@ func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 				break
 			}
 			v.Holders = t.appendHolder(v.Holders, l, h)
-		}
-		for w := range l.expanded.queue.all {
-			if len(v.Waiters) >= limit {
-				break
-			}
-			if t.isWaiting(w) {
-				v.Waiters = append(v.Waiters, waiterView(w))
-			}
 		}
 	}
 	v.Last, v.LastResult = t.withResult(l, v.Last)

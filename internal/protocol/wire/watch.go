@@ -25,6 +25,8 @@ type Watch struct {
 	Incarnation  ID           // cluster incarnation to which index and position refer
 	Index        uint64       // index of the last event received; 0 for new events only
 	Position     uint64       // position of the last event received
+	// OmitWaiters is true if the client does not need the waiters and their events.
+	OmitWaiters bool `optional:"true"`
 }
 
 // Type returns [TypeWatch].

@@ -82,7 +82,7 @@ func NamesHolder(code locktable.Code) bool {
 // ConflictingHolder returns the identity of the oldest holder of a lock, or "" if there is none or
 // a request in the given mode could share the lock with it.
 func ConflictingHolder(t *locktable.Table, name string, mode locktable.Mode) string {
-	lock, _ := t.Lock(name, 1)
+	lock, _ := t.LockHolders(name, 1)
 	if len(lock.Holders) == 0 || lock.Pool.Name != "" {
 		return ""
 	}

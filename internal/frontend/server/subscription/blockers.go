@@ -126,7 +126,7 @@ func (b *blockers) of(t *locktable.Table, e *locktable.Effect) (list []wire.Bloc
 			}
 		}
 		if e.Reply.Code != locktable.Granted {
-			v, _ := t.Lock(name, wire.MaxBlockers)
+			v, _ := t.LockHolders(name, wire.MaxBlockers)
 			for _, h := range v.Holders {
 				add(h.Token, holdTrace(h.WorkEnd, h.Metadata), h.Since, t.Clock())
 			}

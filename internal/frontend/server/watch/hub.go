@@ -89,7 +89,7 @@ func (h *Hub) SkipTo(index uint64) { h.log.skipTo(index) }
 // The hub calls wake when [Watcher.AppendFrames] may have new output, but not before the first call
 // to AppendFrames. The callback must not block or call the hub.
 func (h *Hub) Add(req *wire.Watch, incarnation wire.ID, wake func()) (w *Watcher, index uint64) {
-	w = &Watcher{pattern: pattern{req.Name, req.Prefix}, hub: h, wake: wake}
+	w = &Watcher{pattern: pattern{req.Name, req.Prefix}, omitWaiters: req.OmitWaiters, hub: h, wake: wake}
 	w.firstMatch.Store(1) // suppresses wake until the first call to AppendFrames
 	start := endOfEntry(h.log.appliedIndex())
 	switch {

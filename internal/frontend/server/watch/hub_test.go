@@ -95,7 +95,7 @@ func (l *testLeader) propose(t *testing.T, cmd locktable.Command) locktable.Repl
 	}
 	state := map[string]string{}
 	for _, name := range l.table.Names("") {
-		for _, m := range lockState(l.table, name) {
+		for _, m := range lockState(l.table, name, false) {
 			state[stateKey(m)] = string(m.Value)
 		}
 	}
@@ -340,7 +340,7 @@ func TestStateIncludesBreaksAndSlotLimits(t *testing.T) {
 		slices.Sort(lines)
 		return lines
 	}
-	got, want := summarize(lockState(l.table, "gpu")), summarize(l.events)
+	got, want := summarize(lockState(l.table, "gpu", false)), summarize(l.events)
 	if len(got) != 3 || !slices.Equal(got, want) {
 		t.Errorf("got state %q, want the 3 events %q", got, want)
 	}
@@ -371,5 +371,46 @@ func TestResyncDoesNotMixStates(t *testing.T) {
 	}
 	if c.resyncing || c.resyncs != 2 {
 		t.Errorf("resyncing = %t after %d resyncs, want false after 2", c.resyncing, c.resyncs)
+	}
+}
+
+func TestWatchCanOmitWaiters(t *testing.T) {
+	l, n := newTestLeader(), newTestNode()
+	l.propose(t, &locktable.Upgrade{Version: locktable.MaxVersion})
+	ref := l.openSession(t, session.ID{1})
+	campaign := func(seq uint64) locktable.Reply {
+		return l.propose(t, &locktable.Acquire{
+			Session: ref, Seq: seq, Names: []string{"leader"}, Mode: locktable.Exclusive, Owner: seq, Wait: time.Hour,
+		})
+	}
+	grant := campaign(1)
+	campaign(2)
+	n.installSnapshot(t, l.table)
+	n.batchBytes = 1 << 20
+	w, _ := n.Add(&wire.Watch{Name: "leader", InitialState: true, OmitWaiters: true}, wire.ID{}, func() {})
+	frames, _ := w.AppendFrames(nil)
+	campaign(3)
+	l.propose(t, &locktable.Release{Session: ref, Seq: 4, Name: "leader", Token: grant.Token})
+	for _, data := range l.entries[n.index():] {
+		n.apply(t, data)
+	}
+	frames, _ = w.AppendFrames(frames)
+
+	var got []wire.EventKind
+	for in := wire.NewReader(bytes.NewReader(frames), wire.MaxFrameSize); ; {
+		m, err := in.Read()
+		if err != nil {
+			break
+		}
+		if m, ok := m.(*wire.Changed); ok {
+			got = append(got, m.Kind)
+			if m.Omitted != 0 {
+				t.Errorf("the state reports %d omitted records, want none", m.Omitted)
+			}
+		}
+	}
+	started, ended := wire.EventKind(locktable.HoldStarted), wire.EventKind(locktable.HoldEnded)
+	if want := []wire.EventKind{started, wire.Progress, ended, started}; !slices.Equal(got, want) {
+		t.Errorf("got events %v, want %v", got, want)
 	}
 }

@@ -27,8 +27,9 @@ func (p pattern) matches(name string) bool {
 // Watcher is one client's cursor into the event log of a [Hub].
 type Watcher struct {
 	pattern
-	hub  *Hub
-	wake func()
+	omitWaiters bool // see wire.Watch
+	hub         *Hub
+	wake        func()
 
 	// firstMatch is the sequence number of the first possibly matching record that the hub has
 	// dispatched since the last call to AppendFrames. It is 0 if there is no such record. The wake
@@ -153,7 +154,8 @@ func (w *Watcher) scan(b []byte, maxBytes int) ([]byte, scanResult) {
 			return b, scanCaughtUp
 		}
 		r := l.recordLocked(w.nextSeq)
-		if w.matches(r.name) && (!w.resyncing || r.name <= w.lastLoadedName) {
+		isOmitted := w.omitWaiters && r.isWait()
+		if w.matches(r.name) && !isOmitted && (!w.resyncing || r.name <= w.lastLoadedName) {
 			frame := l.frameLocked(w.nextSeq)
 			switch {
 			case frame == nil:
@@ -194,7 +196,7 @@ func (w *Watcher) loadPage(b []byte) []byte {
 				lastPage = false
 				break
 			}
-			for _, m := range lockState(t, name) {
+			for _, m := range lockState(t, name, w.omitWaiters) {
 				w.page = append(w.page, m)
 				w.pageBytes += messageSize(m)
 			}
@@ -209,10 +211,15 @@ func (w *Watcher) loadPage(b []byte) []byte {
 func messageSize(m *wire.Changed) int { return int(unsafe.Sizeof(*m)) + len(m.Value) + len(m.Metadata) }
 
 // lockState returns the current state of a lock as a sequence of events that would produce it.
-func lockState(t *locktable.Table, name string) (state []*wire.Changed) {
-	lock, ok := t.Lock(name, maxStateEntries)
+func lockState(t *locktable.Table, name string, omitWaiters bool) (state []*wire.Changed) {
+	lock, ok := t.LockHolders(name, maxStateEntries)
 	if !ok {
 		return nil
+	}
+	omitted := lock.Held - len(lock.Holders)
+	if !omitWaiters {
+		lock.Waiters = t.Waiters(name, maxStateEntries)
+		omitted += lock.Queue - len(lock.Waiters)
 	}
 	index, _ := t.Index()
 	add := func(e locktable.Event) {
@@ -244,7 +251,7 @@ func lockState(t *locktable.Table, name string) (state []*wire.Changed) {
 			Since: w.Since, Seq: w.Seq, Value: w.Value, Metadata: w.Metadata, Account: w.Account,
 		})
 	}
-	if omitted := lock.Held - len(lock.Holders) + lock.Queue - len(lock.Waiters); omitted > 0 && len(state) > 0 {
+	if omitted > 0 && len(state) > 0 {
 		state[len(state)-1].Omitted = uint64(omitted)
 	}
 	return state
