@@ -52,6 +52,8 @@ type Lease struct {
 //   - Each duplicate looks up the lease before it requests the lock, and periodically while it
 //     waits. If the lease exists, it is renewed and returned. If the lease belongs to a different
 //     request, the result is an error.
+//   - The first lookup needs the leader, so a node that is cut off sends no request. Such a request
+//     could arrive after the caller has finished its work through another node.
 //   - This function never releases a lease, because another duplicate may have returned it. If the
 //     caller disconnects, the request closes its session. That ends the wait but does not end a
 //     lease.

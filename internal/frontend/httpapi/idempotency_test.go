@@ -326,3 +326,28 @@ func TestWaitEndsWhenDuplicateHasLease(t *testing.T) {
 		}
 	})
 }
+
+// TestPartitionedNodeSendsNoRequestWithID checks that a request cannot take effect after the
+// partition, when its caller may have acquired and released the lease through another node.
+func TestPartitionedNodeSendsNoRequestWithID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const requestTimeout = 10 * time.Second
+		b := startBubbleCluster(t)
+		defer b.close(t)
+		b.mustRelease(t, b.mustAcquire(t, "n3", ``))
+		time.Sleep(time.Second)
+		b.net.Cut("n1", "n3")
+		b.net.Cut("n2", "n3")
+		start := time.Now()
+		l := b.mustAcquire(t, "n3", ``)
+		if took := time.Since(start); l.Code != "unavailable" || took > requestTimeout+time.Second {
+			t.Errorf("got %+v after %v of virtual time, want unavailable after %v", l, took, requestTimeout)
+		}
+		b.net.Heal("n1", "n3")
+		b.net.Heal("n2", "n3")
+		time.Sleep(5 * time.Second)
+		if e, err := b.client.Explain(t.Context(), "a"); err != nil || e.Obstacle != client.ObstacleNone {
+			t.Errorf("after the partition: got %+v, %v; want a free lock", e, err)
+		}
+	})
+}
