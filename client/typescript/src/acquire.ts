@@ -82,8 +82,8 @@ export class Acquisition {
   /** The session in which the request was last queued. */
   #queuedIn: Session | undefined;
   #isEmbargoed = false;
-  /** Makes the call inspect its callers, which only the function that they await can find. */
-  #wake: (() => void) | undefined;
+  /** The current wait of `#run` for the hold. */
+  #waiting: PromiseWithResolvers<Hold | undefined> | undefined;
   /** The enclosing hold that made the request fail. */
   #obstacle: BaseHold | undefined;
   #inspectionTimer: NodeJS.Timeout | undefined;
@@ -300,7 +300,7 @@ export class Acquisition {
     if (scope.aborted) await context.lifecycle.refuse(scope.reason);
     this.#span = context.telemetry.startWait(this.#names, this.#params.mode);
     const granted = context.background(context.withSession(attempt, scope));
-    const onDraining = draining.listen(() => this.#wake?.());
+    const onDraining = draining.listen(() => this.#wake());
     context.pendingAcquisitions++;
     try {
       const untilWoken = this.#interruptible(granted, scope);
@@ -363,26 +363,34 @@ export class Acquisition {
   }
 
   /** Returns a function that is like `abortable`, but resolves to undefined at a call of `#wake`. */
-  #interruptible<T>(granted: Promise<T>, scope: Scope): () => Promise<T | undefined> {
-    let waiting: PromiseWithResolvers<T | undefined> | undefined;
+  #interruptible<T extends Hold>(granted: Promise<T>, scope: Scope): () => Promise<T | undefined> {
     let isSettled = false;
-    scope.listen(() => waiting?.reject(scope.reason));
+    scope.listen(() => this.#waiting?.reject(scope.reason));
     granted.then(
-      (value) => {
+      (hold) => {
         isSettled = true;
-        waiting?.resolve(value);
+        this.#waiting?.resolve(hold);
       },
       (error: unknown) => {
         isSettled = true;
-        waiting?.reject(error);
+        this.#waiting?.reject(error);
       },
     );
-    this.#wake = () => waiting?.resolve(undefined);
     return () => {
       scope.throwIfAborted();
-      waiting = Promise.withResolvers();
-      return isSettled ? granted : waiting.promise;
+      this.#waiting = Promise.withResolvers();
+      return isSettled ? granted : (this.#waiting.promise as Promise<T | undefined>);
     };
+  }
+
+  /**
+   * Makes the call inspect its callers, which only the function that they await can find.
+   *
+   * This must not be a closure in a field. V8 allocates such a closure in the old generation, where
+   * it would keep the whole request alive until the next full collection.
+   */
+  #wake(): void {
+    this.#waiting?.resolve(undefined);
   }
 
   /** Ends the wait if an enclosing hold prevents the grant. */
@@ -399,7 +407,7 @@ export class Acquisition {
   /** A block can start to await the request at any time, and no event reports that. */
   #scheduleInspection(delay: number): void {
     stopTimer(this.#inspectionTimer);
-    if (this.#nesting.needsInspection) this.#inspectionTimer = startTimer(() => this.#wake?.(), delay).unref();
+    if (this.#nesting.needsInspection) this.#inspectionTimer = startTimer(() => this.#wake(), delay).unref();
   }
 
   /** Applies a shutdown, which serves only the requests that running work needs. */
