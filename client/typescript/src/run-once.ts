@@ -101,6 +101,8 @@ interface Settings {
 }
 
 const running = new AsyncLocalStorage<Lock>();
+/** All calls share one clock, because creating it reads the system's uptime from a file. */
+let sharedClock: Clock | undefined;
 
 /**
  * Wraps a job so that it succeeds once in each period of its schedule, on one of the replicas that
@@ -211,7 +213,8 @@ async function runAtLeast(
   const limit = Math.max(wait, timeout);
   const late = () => new LockdError("unavailable", `${name}: the cluster did not respond within ${limit} ms`);
   timer.after(wait + timeout, () => expired.abort(late()));
-  const clock = new Clock();
+  sharedClock ??= new Clock();
+  const clock = sharedClock;
   const start = clock.now();
   using borrowed = client ? { client, [Symbol.dispose]() {} } : await borrowDefaultClient(expired.signal);
   let started = false;
