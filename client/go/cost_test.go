@@ -59,6 +59,11 @@ func TestAllocations(t *testing.T) {
 		}
 		return l.Release(ctx)
 	}
+	reenter := func(ctx context.Context, c *client.Client) error {
+		return c.WithLock(ctx, "name", func(ctx context.Context, _ *client.Lock) error {
+			return c.WithLock(ctx, "name", func(context.Context, *client.Lock) error { return nil }, client.Reentrant())
+		})
+	}
 	for _, test := range []struct {
 		name    string
 		tracers trace.TracerProvider
@@ -68,6 +73,7 @@ func TestAllocations(t *testing.T) {
 		{"lock", nil, lock, 16},
 		{"traced lock", sdktrace.NewTracerProvider(), lock, 44},
 		{"lease", nil, lease, 30},
+		{"re-entry", nil, reenter, 78},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var nodes sync.WaitGroup
