@@ -58,7 +58,7 @@ func TestRevocationsThatOvertakeGrantsAreKept(t *testing.T) {
 		for range waits {
 			f.respond(f.request(OpAcquire), Queued, 0)
 		}
-		for token := range uint64(waits) {
+		for token := range uint64(2 * waits) { // more than the calls, which triggers pruning
 			f.revoke(token+1, pending)
 		}
 		for seq := range uint64(waits) {
