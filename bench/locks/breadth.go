@@ -187,7 +187,7 @@ func (s *stage) close(ctx context.Context) (err error) {
 		err = errors.Join(err, w.kill())
 	}
 	if s.holder != nil {
-		err = errors.Join(err, s.holder.close(ctx))
+		s.holder.close(ctx)
 	}
 	return err
 }

@@ -42,11 +42,11 @@ type fixtureClient struct {
 	waiters sync.WaitGroup
 }
 
-// close ends the client's sessions and waits for its goroutines.
-func (c *fixtureClient) close(ctx context.Context) error {
-	err := c.Close(ctx)
+// close closes the client and waits for its goroutines. The cluster is about to be removed, so it
+// need not confirm the end of the sessions.
+func (c *fixtureClient) close(ctx context.Context) {
+	_ = c.Close(ctx)
 	c.waiters.Wait()
-	return err
 }
 
 // build creates a fixture with the given crowd and number of unrelated holds. Each member of the
