@@ -41,6 +41,25 @@ type schema struct {
 type field struct {
 	name string
 	*schema
+	// The numShort bytes from firstShort on are each a complete and valid value, such as zero, false
+	// or nil. Most fields of a message have such a value, so validation tests for it first.
+	firstShort, numShort byte
+}
+
+func newField(f reflect.StructField) field {
+	s := field{name: snakeCase(f.Name), schema: newSchema(f.Type, f.Tag.Get("wire"))}
+	switch {
+	case s.kind == kindUint:
+		s.firstShort, s.numShort = 0, 0x80
+	case s.kind == kindBool:
+		s.firstShort, s.numShort = formatFalse, 2
+	case s.kind == kindStruct, s.min > 0 && !s.allowEmpty:
+	case s.kind == kindString:
+		s.firstShort, s.numShort = strFormats.fixFormat, 1
+	default:
+		s.firstShort, s.numShort = formatNil, 1
+	}
+	return s
 }
 
 var traceContextType = reflect.TypeFor[TraceContext]()
@@ -78,7 +97,7 @@ func newSchema(t reflect.Type, tag string) *schema {
 	case reflect.Struct:
 		s.kind = kindStruct
 		for f := range t.Fields() {
-			s.fields = append(s.fields, field{name: snakeCase(f.Name), schema: newSchema(f.Type, f.Tag.Get("wire"))})
+			s.fields = append(s.fields, newField(f))
 			switch {
 			case f.Tag.Get("optional") != "":
 			case s.requiredFields == len(s.fields)-1:

@@ -121,6 +121,10 @@ func (s *schema) checkStruct(c *cursor, start, depth int) *FormatError {
 	numKnown := min(n, uint64(len(s.fields)))
 	for i := range s.fields[:numKnown] {
 		f := &s.fields[i]
+		if c.remaining() > 0 && c.body[c.offset]-f.firstShort < f.numShort {
+			c.offset++
+			continue
+		}
 		if err := f.check(c, depth+1); err != nil {
 			err.Path = "." + f.name + err.Path
 			return err
