@@ -11,6 +11,7 @@ import tempfile
 import threading
 import unittest
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from email.message import Message
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -21,6 +22,7 @@ from urllib.response import addinfourl
 
 import lockd
 from lockd import guard
+from tests.support import TIMEOUT, wait_until
 
 
 class AllValid:
@@ -206,6 +208,71 @@ class ClusterTest(unittest.IsolatedAsyncioTestCase):
         self.assertRaisesRegex(lockd.Invalid, "use AsyncHolders", guard.Holders, AsyncCluster(Cluster()), "pool")
         self.assertRaisesRegex(lockd.Invalid, "use Holders", guard.AsyncHolders, Cluster(), "pool")
         self.assertRaisesRegex(lockd.Invalid, "use a Client", guard.Gate(AsyncCluster(Cluster())).wsgi, ok, "pool")
+
+
+class PausedCluster:
+    """Reads its holders at the start of a query, and responds when the test allows it."""
+
+    def __init__(self) -> None:
+        self.held, self.queries = {1, 2}, list[list[int]]()
+        self.responses = asyncio.Queue["Exception | None"]()
+
+    async def valid_tokens(self, name: str, tokens: Iterable[int]) -> list[int]:
+        self.queries.append(sorted(tokens))
+        valid = [token for token in tokens if token in self.held]
+        if error := await self.responses.get():
+            raise error
+        return valid
+
+
+@mock.patch.multiple("lockd.guard._verifier", _MAX_DELAY=TIMEOUT, _MAX_SHARED_WAIT=TIMEOUT)
+class SharedQueryTest(unittest.IsolatedAsyncioTestCase):
+    async def admit_during_a_query(self) -> list[asyncio.Future[None]]:
+        """Admit token 1, and during its query the stale token 1, the new token 3 and token 2."""
+        self.cluster = PausedCluster()
+        holders = guard.AsyncHolders(self.cluster, "pool")
+        tasks: list[asyncio.Future[None]] = [asyncio.ensure_future(holders.admit(1))]
+        await asyncio.sleep(0)
+        self.cluster.held = {2, 3}
+        tasks += [asyncio.ensure_future(holders.admit(token)) for token in (2, 1, 3, 3)]
+        await asyncio.sleep(0)
+        return tasks
+
+    async def respond(self, tasks: list[asyncio.Future[None]], *errors: Exception | None) -> list[object]:
+        for error in (*errors, *[None] * len(tasks)):
+            self.cluster.responses.put_nowait(error)
+        results = await asyncio.wait_for(asyncio.gather(*tasks, return_exceptions=True), TIMEOUT / 6)
+        return [result and type(result) for result in results]
+
+    async def test_callers_share_the_next_query(self) -> None:
+        results = await self.respond(await self.admit_during_a_query())
+        self.assertEqual(results, [None, None, guard.StaleToken, None, None])
+        self.assertEqual(self.cluster.queries, [[1], [1, 2, 3]])
+
+    async def test_failure_affects_one_caller(self) -> None:
+        results = await self.respond(await self.admit_during_a_query(), None, lockd.Unavailable())
+        self.assertEqual(results, [None, lockd.Unavailable, guard.StaleToken, None, None])
+
+    async def test_cancellation_affects_one_caller(self) -> None:
+        for canceled in range(5):
+            tasks = await self.admit_during_a_query()
+            tasks[canceled].cancel()
+            want: list[object] = [None, None, guard.StaleToken, None, None]
+            want[canceled] = asyncio.CancelledError
+            self.assertEqual(await self.respond(tasks), want)
+
+    def test_threads_share_the_next_query(self) -> None:
+        resume, client = threading.Event(), mock.Mock()
+        client.valid_tokens.side_effect = lambda _, tokens: resume.wait(TIMEOUT) and tokens
+        gate = guard.Gate(client)
+        with ThreadPoolExecutor(8) as pool:
+            first = pool.submit(gate.admit, "a", 1, floor=1)
+            wait_until(lambda: client.valid_tokens.called)
+            others = [pool.submit(gate.admit, "a", token, floor=1) for token in range(2, 9)]
+            wait_until(lambda: len(gate._queries._latest["a"].tokens) == len(others))
+            resume.set()
+        self.assertEqual([future.result() for future in (first, *others)], [None] * 8)
+        self.assertEqual((client.valid_tokens.call_count, gate._queries._latest), (2, {}))
 
 
 class FileTest(unittest.TestCase):

@@ -14,9 +14,9 @@ from typing import Union, cast
 from .._arguments import flag
 from .._durations import SECOND, Duration, nanoseconds
 from ..errors import Unavailable, invalid
-from ._holders import AsyncVerifier, BlockingVerifier, check_held
 from ._http import ASGIApp, Exempt, Request, WSGIApp, wrap_asgi, wrap_wsgi
 from ._token import check_fence, check_hold
+from ._verifier import AsyncVerifier, BlockingVerifier, SharedQueries
 
 Resource = Union[str, Callable[[Request], str]]
 
@@ -44,7 +44,7 @@ class Gate:
         self._client, self._is_async = client, inspect.iscoroutinefunction(client.valid_tokens)
         self._mutex = threading.Lock()
         self._floors: dict[str, int] = {}
-        self._queues = _Queues()
+        self._queues, self._queries = _Queues(), SharedQueries()
 
     def admit(self, resource: str, token: int | str, *, floor: int | str = 0) -> None:
         """Raise StaleToken unless the token may access the resource. It blocks during the query.
@@ -59,24 +59,23 @@ class Gate:
                 an exclusive hold.
         """
         token, floor = check_hold(token, floor)
-        valid = self._blocking_client().valid_tokens(_check_resource(resource), [token])
-        self._raise_fence(resource, token, floor, valid)
+        self._queries.verify(self._blocking_client(), _check_resource(resource), token)
+        self._raise_fence(resource, token, floor)
 
     async def _admit_async(self, resource: str, token: int | str, floor: int | str) -> None:
         token, floor = check_hold(token, floor)
         if self._is_async:
-            valid = await cast(AsyncVerifier, self._client).valid_tokens(resource, [token])
+            await self._queries.verify_async(cast(AsyncVerifier, self._client), resource, token)
         else:
-            valid = await asyncio.to_thread(self._blocking_client().valid_tokens, resource, [token])
-        self._raise_fence(resource, token, floor, valid)
+            await asyncio.to_thread(self._queries.verify, self._blocking_client(), resource, token)
+        self._raise_fence(resource, token, floor)
 
     def _blocking_client(self) -> BlockingVerifier:
         if self._is_async:
             raise invalid("a Gate with an AsyncClient supports only asgi and async with; use a Client")
         return cast(BlockingVerifier, self._client)
 
-    def _raise_fence(self, resource: str, token: int, floor: int, valid: list[int]) -> None:
-        check_held(resource, token, valid)
+    def _raise_fence(self, resource: str, token: int, floor: int) -> None:
         with self._mutex:
             highest = self._floors.get(resource, 0)
             check_fence(resource, token, highest)
