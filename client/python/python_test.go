@@ -36,6 +36,7 @@ func TestPython(t *testing.T) {
 		"imports", "identity", "min_hold", "handover", "operator", "arguments", "run_once", "guard",
 		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload", "shutdown",
 		"lead", "hangs", "refused", "time_limit", "standby", "deadline", "own_lock", "every", "pools",
+		"loans", "scale",
 	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()

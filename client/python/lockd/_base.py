@@ -8,14 +8,14 @@ import os
 import ssl
 from collections.abc import Callable, Iterable
 
-from . import _arguments, _config, wire
+from . import _arguments, _config, _queries, wire
 from ._body import announce_release
 from ._durations import Duration, nanoseconds
 from ._engine import Engine, LeaseRef
 from ._grant import SHUTDOWN_MESSAGE, Grant
 from ._identity import default_identity, fit_text, read_identity, read_program
-from ._job import Job
-from ._nesting import Origin
+from ._job import Job, QueryJob
+from ._nesting import Origin, earliest_block_due
 from ._prefer import Preference, read_preference
 from ._request import delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Report, build_optional_result
@@ -166,20 +166,22 @@ class BaseClient:
     def _get(self, name: str, limit: int, liveness: bool, stale: bool) -> Job[LockInfo | None]:
         name, limit = _arguments.lock_name(name), _arguments.integer("limit", limit, 0, wire.MAX_ENTRIES)
         liveness, stale = _arguments.flag("liveness", liveness), _arguments.flag("stale", stale)
-        return Job.with_timeout(self._worker, lambda engine: engine.lock_info(name, limit, liveness, stale))
+        return QueryJob(self._worker, _queries.lock_info(name, limit, liveness, stale), earliest_block_due())
 
     def _holders(self, name: str, liveness: bool) -> Job[list[Holder]]:
         name, liveness = _arguments.lock_name(name), _arguments.flag("liveness", liveness)
-        return Job.with_timeout(self._worker, lambda engine: engine.holders(name, liveness))
+        return QueryJob(self._worker, _queries.holders(name, liveness), earliest_block_due())
 
     def _check_token(self, name: str, token: int) -> Job[list[TokenCheck]]:
         name, token = _arguments.lock_name(name), _arguments.fencing_token(token)
-        return Job.with_timeout(self._worker, lambda engine: engine.check((name, token)))
+        return QueryJob(self._worker, _queries.check((name, token)), earliest_block_due())
 
     def _valid_tokens(self, name: str, tokens: Iterable[int]) -> Job[list[int]]:
         if not isinstance(tokens, Iterable) or isinstance(tokens, (str, bytes)):
             raise wrong_type(f"tokens must be a list of integers, not {type(tokens).__name__}")
         name, numbers = _arguments.lock_name(name), [_arguments.fencing_token(token) for token in tokens]
+        if 0 < len(numbers) <= wire.MAX_TOKENS:
+            return QueryJob(self._worker, _queries.valid_tokens(name, numbers), wire.FOREVER)
         return Job(self._worker, lambda engine: engine.valid_tokens(name, numbers))
 
     def _watch(self, name: str, prefix: bool, current: bool, after: str | None) -> Feed[Event]:

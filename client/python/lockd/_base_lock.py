@@ -43,6 +43,7 @@ class BaseLock:
         self._release_once = threading.Lock()
         self._rejects_blocks = False  # set when the last block or an iteration ends
         self._sites: list[_nesting.Site] = []
+        self._block_keys: list[object] = []  # of a lease's with blocks in Engine.lease_blocks
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={not self._grant.error()}>"
@@ -209,7 +210,9 @@ class BaseLock:
         caller = Caller()
         _nesting.enter(self._grant, self._worker.lifecycle, self._sites, _nesting.Site(sys._getframe(1), caller))
         if self._grant.lease != wire.NO_ID:
-            self._worker.engine.lease_blocks.append(self._grant)
+            key = object()
+            self._block_keys.append(key)
+            self._worker.engine.lease_blocks[key] = self._grant
         _telemetry.enter_hold(self._grant)
         self._grant.blocks[object()] = caller  # close ends the grant, and then reads this
         if self._rejects_blocks and not self._grant.delay_requested:  # the release may be imminent
@@ -242,9 +245,9 @@ class BaseLock:
 
     def _complete_block(self) -> None:
         """Record that a with block has ended and made its release, which a shutdown waits for."""
-        if self._grant.lease != wire.NO_ID:
-            with contextlib.suppress(ValueError):  # ExitStack.push ends a block without entering it
-                self._worker.engine.lease_blocks.remove(self._grant)
+        if self._block_keys:
+            with contextlib.suppress(LookupError):  # ExitStack.push ends a block without entering it
+                del self._worker.engine.lease_blocks[self._block_keys.pop()]
 
     def _remove_block(self) -> bool:
         """Remove the caller's with block, and return whether it was the last one."""

@@ -122,6 +122,7 @@ class Lock(BaseLock):
 
         - By seconds, if thousands of holds end at once or busy threads compete for the GIL.
         - By up to 0.5 seconds after the process resumes, or native code releases the GIL.
+        - By up to 1.5 seconds if a signal handler or an event loop blocks during another call.
         - While a finalizer blocks one of the client's threads, or a greenlet blocks its hub.
         - If no thread can be started, because callbacks then run one at a time.
         """
@@ -244,7 +245,8 @@ class Client(BaseClient):
     Log handlers, OpenTelemetry, callbacks, certificate files and name lookups delay neither a loss
     nor keepalives. A slow lookup falls back to the previous addresses. Logs and spans each have a
     thread with a queue of 4,096 items, for which a call waits at most 0.2 seconds. The exit waits
-    up to 1 second for logs and 2 for spans.
+    up to 1 second for logs and 2 for spans. A call records its own spans if the SDK has only batch
+    processors and a built-in sampler, because those do not block.
     """
 
     def __enter__(self) -> Self:

@@ -17,7 +17,7 @@ from ._request import Request
 from ._tasks import Tasks
 from ._transport import Call, Transport
 from ._turns import Turns
-from ._window import RequestWindow
+from ._window import Position, RequestWindow
 from .errors import Closed, Error, Lost, NotAcquired, Unavailable
 from .wire import Fields
 
@@ -43,6 +43,8 @@ class Command(Call):
     """A command that is sent until on_done receives its result. on_done must acknowledge it."""
 
     seq = 0  # assigned when the command is first sent
+    ends_wait = False  # whether a later command must report that its result has been received
+    _acked = 0  # the window does not count the commands on a loan until that ends
 
     def __init__(
         self, session: Owner, kind: int, fields: Callable[[], Fields], on_done: Callable[[Reply | Error], None]
@@ -59,9 +61,16 @@ class Command(Call):
         session.commands[self.seq] = self
         session.transport.start(self)
 
+    def follow(self, position: Position) -> Position:
+        """Number the command as send would in an idle window. Return the position after its end."""
+        self._acked, self._seen = position
+        self.seq = self._acked + 1
+        return self.seq, [self.seq] if self.ends_wait else []
+
     def message(self, request_id: int, conn: Connection) -> Fields:
         session = self._session
-        return [request_id, self.trace, [session.ref, self.seq, session.window.acked, self._seen], *self.fields()]
+        header = [session.ref, self.seq, max(session.window.acked, self._acked), self._seen]
+        return [request_id, self.trace, header, *self.fields()]
 
     def finish(self, response: Reply | Fields | Error) -> None:
         if self.done or isinstance(response, list):
@@ -88,7 +97,7 @@ class Acquire(Command):
     """An Acquire command, which stays pending while it is queued."""
 
     nominated_at = 0  # the log index of its last nomination
-    on_queued: Callable[[Outcome], None] | None = None
+    on_outcome: Callable[[Outcome], None] | None = None  # also called when it is queued
     _backlogged_at = 0
     _has_timer = False  # for the wait timeout, which the cluster enforces once the command is sent
 
@@ -98,6 +107,7 @@ class Acquire(Command):
             kind = wire.ACQUIRE_OPTIONS
         Command.__init__(self, session, kind, request.fields, on_done)
         self.request, self.name = request, request.names[0]
+        self.ends_wait = request.wait != 0
 
     def start(self) -> None:
         pacer, request = self._session.pacer, self.request
@@ -118,8 +128,8 @@ class Acquire(Command):
     def handle_queued(self, outcome: Outcome) -> None:
         self.request.place.is_embargoed = outcome.deadline != 0
         self._session.handle_queued(self)
-        if self.on_queued:
-            self.on_queued(outcome)
+        if self.on_outcome:
+            self.on_outcome(outcome)
 
     def _time_out(self) -> None:
         if not self._session.pacer.is_throttled():
@@ -173,8 +183,15 @@ class Release(Command):
         self._name, self._background, self._on_released = grant.names[0], background, on_done
         self.grant = grant
         fields = wire.with_options([self._name, grant.token], grant.release_options())
-        Command.__init__(self, session, wire.RELEASE, fields.copy, self._complete)
-        background.add(self)
+        Command.__init__(self, session, wire.RELEASE, fields.copy, _ignore)
+
+    def start(self) -> None:
+        self._on_done = self._complete
+        self._background.add(self)
+        super().start()
+
+    def error_of(self, reply: Reply) -> Error | None:
+        return outcome_error(self._name, reply.outcome)
 
     def cancel(self) -> None:
         """Do nothing, because only the end of the session stops a release."""
@@ -183,4 +200,8 @@ class Release(Command):
         del self._on_done  # it is a reference cycle
         self._session.pacer.acknowledge(self)
         self._background.remove(self)
-        self._on_released(response if isinstance(response, Error) else outcome_error(self._name, response.outcome))
+        self._on_released(response if isinstance(response, Error) else self.error_of(response))
+
+
+def _ignore(_: Reply | Error) -> None:
+    pass

@@ -22,6 +22,9 @@ class CompletionJob(ReleaseJob):
         super().__init__(worker, grant, 0)
         self._run = run
 
+    def _is_one_command(self) -> bool:
+        return False
+
     def _start(self) -> None:
         engine, self._is_pending = self.worker.engine, True
         engine.completions.add(self)

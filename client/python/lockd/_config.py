@@ -7,6 +7,7 @@ import re
 import socket
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from . import wire
 from ._identity import default_identity, default_program, host_name
@@ -17,6 +18,18 @@ from .errors import invalid
 _ENDPOINT = re.compile(r"(?:\[(?P<ipv6>[^\s\]]+)\]|(?P<host>[^\s:/\[\]]+))(?::(?P<port>[0-9]{1,5}))?")
 _URL = re.compile(r"(?P<scheme>lockd|tcp|http|tls|https)://(?P<address>.*?)/*", re.IGNORECASE)
 _DEFAULT_PORT = 7400
+
+
+class Metadata(NamedTuple):
+    """Describes this process to operators."""
+
+    identity: str
+    host: str
+    pid: int
+    program: str
+
+    def encode(self, trace: bytes | None = None, candidate: bool = False) -> bytes:
+        return wire.pack([self.identity, self.host, self.pid, trace, self.program, candidate])
 
 
 @dataclass(frozen=True)
@@ -46,9 +59,10 @@ class Config:
         """The number of seconds to wait for a node to respond before trying another node."""
         return min(max(self.effective_ttl / wire.SECOND / 5, 0.2), 1)
 
-    def metadata(self, trace: bytes | None = None, candidate: bool = False) -> bytes:
-        identity, program = self.identity or default_identity(), self.program or default_program()
-        return wire.pack([identity, host_name(), os.getpid(), trace, program, candidate])
+    def metadata(self) -> Metadata:
+        return Metadata(
+            self.identity or default_identity(), host_name(), os.getpid(), self.program or default_program()
+        )
 
 
 def parse_endpoint(endpoint: str) -> tuple[str, int]:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, Protocol, cast
 
 from . import wire
+from ._direct_io import DirectIO
 from ._messages import DiskStalled, Goodbye, Nodes, decode
 from .errors import Rejected, error_for_code
 from .wire import Fields
@@ -39,8 +40,10 @@ class Connection(asyncio.BufferedProtocol):
         self.handshake_time = 0.0  # seconds from the start of the dial until Welcome
         self.received_at = 0  # time at which data last arrived
         self.socket: Any = None
+        self.direct: DirectIO | None = None  # for the callers to which the connection is lent
         self._owner, self._pack = owner, wire.new_packer()
         self._chunk, self._received = memoryview(bytearray(_READ_SIZE)), bytearray()
+        self._is_abandoned = False  # whether a borrower may have lost a part of the stream
         self._changed, self._paused = asyncio.Event(), False
         self._error: Exception | None = None  # the reason why nothing more can be received
         self._on_message: Callable[[Connection, int, Fields], None] | None = None
@@ -49,10 +52,26 @@ class Connection(asyncio.BufferedProtocol):
     def is_open(self) -> bool:
         return self in self._owner.connections and not self._error
 
-    def send(self, kind: int, fields: Fields) -> None:
+    def is_idle(self) -> bool:
+        """Return whether the stream is between two frames in both directions."""
+        return self.direct is not None and not self._received and not self._error and self.direct.is_idle()
+
+    def send(self, kind: int, fields: Fields, write: Callable[[bytes], None] | None = None) -> None:
         if not self._transport.is_closing():
             body = self._pack(fields)
-            self._transport.write(wire.HEADER.pack(len(body) + 1, kind) + body)
+            (write or self._transport.write)(wire.HEADER.pack(len(body) + 1, kind) + body)
+
+    def unread(self, data: bytes) -> None:
+        """Keep data that a borrower has read, until resume delivers it."""
+        self._received += data
+
+    def resume(self, failure: Exception | None) -> None:
+        """Continue after a loan. After a failure, the stream cannot be used."""
+        if failure:
+            self._error, self._is_abandoned = failure, True
+            self._transport.abort()
+        if failure or self._received:
+            asyncio.get_running_loop().call_soon(self._deliver)
 
     async def read(self, timeout: float) -> tuple[int, Fields]:
         """Return the type and fields of the next message.
@@ -60,6 +79,8 @@ class Connection(asyncio.BufferedProtocol):
         Raises Rejected if the node sends Goodbye. Closes the connection if no message arrives
         within timeout seconds.
         """
+        if message := self._take_message():
+            return message
         timer = asyncio.get_running_loop().call_later(timeout, self.close)
         try:
             while not (message := self._take_message()):
@@ -101,7 +122,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         when = "" if self.handshake_done else " during the handshake"
-        self._error = exc or ConnectionResetError(f"connection closed{when}")
+        self._error = self._error or exc or ConnectionResetError(f"connection closed{when}")
         self._deliver()
 
     def _deliver(self) -> None:
@@ -112,7 +133,7 @@ class Connection(asyncio.BufferedProtocol):
                 self._transport.pause_reading()  # until read needs more
             return
         try:
-            while self._received and (message := self._take_message()):
+            while self._received and not self._is_abandoned and (message := self._take_message()):
                 self._on_message(self, *message)
             if self._error:
                 raise self._error
@@ -127,17 +148,10 @@ class Connection(asyncio.BufferedProtocol):
 
     def _take_message(self) -> tuple[int, Fields] | None:
         """Remove and return the first message, if it has arrived completely."""
-        received = self._received
-        if len(received) < _HEADER_SIZE:
+        if not (frame := split_frame(self._received)):
             return None
-        length, kind = wire.HEADER.unpack_from(received)
-        if not 2 <= length <= wire.MAX_FRAME_SIZE:
-            raise ConnectionError("invalid frame: the address is not a lockd client port, or it requires TLS")
-        end = _HEADER_SIZE + length - 1
-        if len(received) < end:
-            return None
-        fields = wire.unpack(received[_HEADER_SIZE:end])
-        del received[:end]
+        kind, fields, size = frame
+        del self._received[:size]
         if kind == wire.GOODBYE:
             goodbye = decode(Goodbye, fields)
             raise error_for_code(goodbye.code, goodbye.text)
@@ -147,3 +161,14 @@ class Connection(asyncio.BufferedProtocol):
         if kind == wire.DISK_STALLED:
             self._owner.record_disk_stall(decode(DiskStalled, fields).text)
         return kind, fields
+
+
+def split_frame(data: bytes | bytearray) -> tuple[int, Fields, int] | None:
+    """Return the type, the fields and the size of the first frame, if it is complete."""
+    if len(data) < _HEADER_SIZE:
+        return None
+    length, kind = wire.HEADER.unpack_from(data)
+    if not 2 <= length <= wire.MAX_FRAME_SIZE:
+        raise ConnectionError("invalid frame: the address is not a lockd client port, or it requires TLS")
+    size = _HEADER_SIZE + length - 1
+    return (kind, wire.unpack(data[_HEADER_SIZE:size]), size) if len(data) >= size else None

@@ -14,6 +14,7 @@ from typing import Any
 from . import _clock, wire
 from ._config import Config, parse_endpoint
 from ._connection import CONNECTION_ERRORS, Connection
+from ._direct_io import bypass
 from ._log import RepeatedWarning
 from ._lookup import Lookup, Resolver
 from ._loop import Loop, open_socket
@@ -311,7 +312,8 @@ class Dialer:
         async def open_transport() -> None:
             sock = await open_socket(target)
             loop = asyncio.get_running_loop()
-            await loop.create_connection(lambda: conn, sock=sock, ssl=tls, server_hostname=server_name)
+            transport, _ = await loop.create_connection(lambda: conn, sock=sock, ssl=tls, server_hostname=server_name)
+            conn.direct = bypass(sock, transport)
 
         try:
             await asyncio.wait_for(open_transport(), _CONNECT_TIMEOUT)

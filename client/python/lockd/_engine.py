@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import dataclasses
 import functools
 import itertools
 import os
 import re
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
-from . import _arguments, _clock, _exit, _messages, _outbox, _releases, _telemetry, _threads, _time_limit, wire
+from . import _arguments, _clock, _exit, _messages, _queries, _releases, _telemetry, _threads, _time_limit, wire
 from ._commands import Release
 from ._config import Config
 from ._dialer import Dialer
@@ -20,9 +21,10 @@ from ._grant import CLOSED_MESSAGE, Grant, check_outcome, holds_in_use, safety_m
 from ._leases import LeaseRegistry
 from ._lifecycle import Lifecycle
 from ._log import log
-from ._messages import Outcome, Reply, decode, decode_list
+from ._messages import Outcome, Reply, decode_list
 from ._pacer import OVERLOAD_MESSAGE
 from ._parking import ParkedSession, close_on_disconnect
+from ._queries import Query
 from ._request import Request
 from ._result import Report
 from ._session_state import SessionState, lease_deadline, lease_grant
@@ -30,10 +32,12 @@ from ._tasks import NO_LIMIT, Cancelable, SharedTask, Tasks, Timeout, until_lost
 from ._timers import Timers
 from ._transport import Call, Transport
 from ._turns import Turns
-from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
+from ._views import Holder, LockInfo
 from ._warnings import warn_still_held
 from .errors import Broken, Deadlock, Error, Lost, NotAcquired, NotHeld, Rejected, Unavailable, error_for_code, invalid
 from .wire import Fields
+
+T = TypeVar("T")
 
 _LEASE_GONE_MESSAGE = "the lease no longer exists"
 _MAX_LINKED_HOLDERS = 10
@@ -90,7 +94,7 @@ class Engine:
         self.lifecycle = Lifecycle()
         self.drained = False  # whether the client was closed without unfinished work
         # The lease of each with block that has not completed its release. Any thread may change it.
-        self.lease_blocks: list[Grant] = []
+        self.lease_blocks: dict[object, Grant] = {}
         self._session: SessionState | None = None
         self._opening = SharedTask(self.calls)
         self.owner_ids = itertools.count(1)  # an owner ID identifies a caller within the session
@@ -133,7 +137,7 @@ class Engine:
 
     def holds(self) -> set[Grant]:
         """Return the unreleased locks and the leases with a block. Any thread may call it."""
-        return {*self.lease_blocks.copy(), *(self._session.grants.copy() if self._session else ())}
+        return {*self.lease_blocks.copy().values(), *(self._session.grants.copy() if self._session else ())}
 
     def unconfirmed_releases(self) -> list[Grant]:
         return [work.grant for work in self.background if isinstance(work, Release)]
@@ -212,19 +216,6 @@ class Engine:
     # Locks.
 
     async def acquire(self, request: Request) -> Grant:
-        """Acquire a lock, and record the result in the caller's wait span."""
-        if not (wait := _telemetry.current_wait()):
-            return await self._acquire_under_parent(request)
-        await _outbox.spans.flush_async()  # the request carries the ID of the span
-        try:
-            grant = await self._acquire_under_parent(request)
-        except Error as error:
-            wait.end(error)
-            raise
-        wait.end(grant)
-        return grant
-
-    async def _acquire_under_parent(self, request: Request) -> Grant:
         """Acquire a lock, unless the request's parent is lost first."""
         if not request.ancestors:
             return await self._acquire(request)
@@ -331,39 +322,35 @@ class Engine:
             raise invalid("at least one lock name is required")
         await self.turns.take(request)
         request.owner = request.owner or next(self.owner_ids)
-        if not (request.lease_ttl or request.candidate or _telemetry.is_traced()):
-            return await session.acquire(request)
-        trace = _telemetry.trace_context()
-        has_metadata = trace or request.lease_ttl or request.candidate  # or else the session's applies
-        request = dataclasses.replace(
-            request,
-            lease=os.urandom(16) if request.lease_ttl else wire.NO_ID,
-            metadata=self.config.metadata(trace, request.candidate) if has_metadata else None,
-        )
-        queued, wait = asyncio.Event(), _telemetry.current_wait()
-        lookup = (
-            self.calls.start(self._find_holders(wait, request.names[0], queued)) if wait and wait.recording else None
-        )
-
-        def on_outcome(outcome: Outcome) -> None:
-            if wait:
-                wait.note_outcome(session.public_id, outcome)
-            if outcome.code == wire.QUEUED:
-                queued.set()
-
-        try:
-            grant = await session.acquire(request, on_outcome)
-        finally:
-            if lookup:
-                lookup.cancel()
+        self.set_metadata(session, request)
+        if request.lease_ttl:
+            request = dataclasses.replace(request, lease=os.urandom(16))
+        grant = await session.acquire(request, self.outcome_observer(session, request))
         if not request.lease_ttl:
             return grant
         # A repeated grant has no slot number if its hold has ended in the meantime.
         may_have_ended = (request.mode == wire.SLOT and not grant.outcome.slot) or request.lacks_item(grant.outcome)
         return await self._init_lease(grant, request.lease_ttl, may_have_ended)
 
-    async def _find_holders(self, wait: _telemetry.Wait, name: str, queued: asyncio.Event) -> None:
-        await queued.wait()
+    def set_metadata(self, session: SessionState, request: Request) -> None:
+        """Give a request its own metadata, unless the session's metadata applies."""
+        trace = _telemetry.trace_context()
+        if trace or request.lease_ttl or request.candidate:
+            request.metadata = session.metadata.encode(trace, request.candidate)
+
+    def outcome_observer(self, session: SessionState, request: Request) -> Callable[[Outcome], None] | None:
+        """Return the function that adds a request's outcomes to its wait span, if it has one."""
+        if not (wait := _telemetry.current_wait()):
+            return None
+
+        def on_outcome(outcome: Outcome) -> None:
+            wait.note_outcome(session.public_id, outcome)
+            if outcome.code == wire.QUEUED and wait.recording and not wait.lookup:
+                wait.lookup = contextvars.Context().run(self.calls.start, self._find_holders(wait, request.names[0]))
+
+        return on_outcome
+
+    async def _find_holders(self, wait: _telemetry.Wait, name: str) -> None:
         if lock := await self.get(name, _MAX_LINKED_HOLDERS):
             wait.holders = decode_list(_messages.Holder, lock.holders)
 
@@ -416,11 +403,19 @@ class Engine:
     def start_release(self, grant: Grant, on_done: Callable[[Error | None], None]) -> None:
         """Release a session hold that has ended locally, and pass the error to on_done."""
         session = self._session
-        if session and session.is_alive() and grant in session.grants and not grant.kept_until_death:
-            session.grants.remove(grant)
-            Release(session, self.background, grant, on_done).start()
+        if session and session.is_alive() and (release := self.new_release(session, grant, on_done)):
+            session.grants.discard(grant)
+            release.start()
         else:
             on_done(None)
+
+    def new_release(
+        self, session: SessionState, grant: Grant, on_done: Callable[[Error | None], None]
+    ) -> Release | None:
+        """Return the command that releases a grant, or None if none must be sent."""
+        if grant in session.grants and not grant.kept_until_death:
+            return Release(session, self.background, grant, on_done)
+        return None
 
     async def set_value(self, ref: LeaseRef, value: bytes) -> None:
         """Set the value of a lease, or of a session hold if the lease ID is zero."""
@@ -482,7 +477,7 @@ class Engine:
                 if len(names) == 1:
                     outcome = outcome._replace(previous_hold=lock.previous_hold, previous_result=lock.previous_result)
             elif len(names) > 1:
-                checks = await self.check(*((name, ref.token) for name in names))
+                checks = await self.query(_queries.check(*((name, ref.token) for name in names)))
                 outcome = outcome._replace(floor=max(outcome.floor, *(check.floor for check in checks)))
         return names, outcome
 
@@ -510,7 +505,9 @@ class Engine:
         # attempt. The time of that grant is unknown, so the lease is then renewed.
         earlier_id = self._takeover_ids.pop(ref, None)
         new_id = earlier_id or os.urandom(16)
-        call = _new_call(wire.TAKE_LEASE, [*ref, new_id, ttl, self.config.metadata(_telemetry.trace_context())])
+        call = _new_call(
+            wire.TAKE_LEASE, [*ref, new_id, ttl, self.config.metadata().encode(_telemetry.trace_context())]
+        )
         call.lease_token = ref.token
         try:
             with self._leases.ending(ref.id, call):
@@ -575,29 +572,25 @@ class Engine:
         response: Fields = await self.transport.request(_new_call(kind, fields))
         return response
 
-    async def check(self, *tokens: tuple[str, int]) -> list[TokenCheck]:
-        reply = decode(_messages.TokensReply, await self.read(wire.CHECK_TOKENS, [tokens]))
-        checks = decode_list(_messages.Check, reply.checks)
-        return [TokenCheck(enum_name(VALIDITIES, check.validity), check.newest, check.floor) for check in checks]
+    async def query(self, query: Query[T]) -> T:
+        return query.read(await self.read(query.kind, query.fields))
 
     async def valid_tokens(self, name: str, tokens: list[int]) -> list[int]:
         valid: list[int] = []
         for start in range(0, len(tokens), wire.MAX_TOKENS):
-            batch = tokens[start : start + wire.MAX_TOKENS]
             with self.timeout_scope():
-                valid += itertools.compress(batch, await self.check(*((name, token) for token in batch)))
+                batch = await self.query(_queries.valid_tokens(name, tokens[start : start + wire.MAX_TOKENS]))
+            valid += batch
         return valid
 
     async def get(self, name: str, limit: int, lease: bytes = wire.NO_ID) -> _messages.Lock | None:
-        reply = decode(_messages.LockReply, await self.read(wire.GET, _get_query(name, limit, lease=lease)))
-        return decode(_messages.Lock, reply.lock) if reply.found else None
-
-    async def lock_info(self, name: str, limit: int, liveness: bool = False, stale: bool = False) -> LockInfo | None:
-        return read_lock_info(await self.read(wire.GET, _get_query(name, limit, liveness, stale)), liveness)
+        return await self.query(_queries.get(name, limit, lease))
 
     async def holders(self, name: str, liveness: bool) -> list[Holder]:
-        info = await self.lock_info(name, wire.MAX_ENTRIES, liveness)
-        return [holder for holder in info.holders if not holder.ended] if info else []
+        return await self.query(_queries.holders(name, liveness))
+
+    async def lock_info(self, name: str, limit: int, stale: bool = False) -> LockInfo | None:
+        return await self.query(_queries.lock_info(name, limit, stale=stale))
 
 
 def _signal_running_blocks(session: SessionState) -> None:
@@ -608,10 +601,6 @@ def _signal_running_blocks(session: SessionState) -> None:
         if grant.is_used_by_another(_threads.exiting_caller()):
             grant.kept_until_death = True
             grant.end(Lost("the process is exiting"))
-
-
-def _get_query(name: str, limit: int, liveness: bool = False, stale: bool = False, lease: bytes = wire.NO_ID) -> Fields:
-    return [stale, name, limit, 0, 0, [wire.NO_ID, 0], lease, liveness]
 
 
 def _check_lease_outcome(name: str, reply: Reply, broken: Broken | None) -> Outcome:

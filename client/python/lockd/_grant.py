@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import copy
 import os
 import weakref
@@ -12,6 +11,8 @@ from typing import Any
 
 from . import _watchdog, wire
 from ._durations import format_duration
+from ._expiries import Watched
+from ._loop import running_timers
 from ._messages import Outcome, Reply
 from ._result import Report
 from ._run import Run
@@ -97,17 +98,12 @@ class Deadline:
         return extended
 
     def watch(self, ttl: int, ended: Future[Error], on_expired: Callable[[], None]) -> None:
-        """Call on_expired when the deadline expires, unless the ended future completes first.
-
-        The clock is polled because timers do not advance while the machine is suspended.
-        """
+        """Call on_expired when the deadline expires, unless the ended future completes first."""
         if ended.done():
             return
-        ttl = self._renewed_ttl or ttl
-        if remaining := self.remaining():
-            asyncio.get_running_loop().call_later(
-                min(remaining, safety_margin(ttl) / 2) / wire.SECOND, self.watch, ttl, ended, on_expired
-            )
+        if self.remaining():
+            interval = safety_margin(self._renewed_ttl or ttl) // 2
+            running_timers().watch(Watched(self.remaining, ended.done, on_expired), interval)
         else:
             on_expired()
 
@@ -123,7 +119,7 @@ class Limit(Deadline):
         self.extend(wire.now() + self._duration)
 
 
-def _do_nothing() -> None:
+def do_nothing() -> None:
     pass
 
 
@@ -168,11 +164,11 @@ class Grant:
         self.token = outcome.token
         self.ended: Future[Error] = Future()  # result is Lost, or NotHeld after a release
         self.breaking: Future[Broken] = Future()
-        self.on_successor_ready: Callable[[], None] = _do_nothing
+        self.on_successor_ready: Callable[[], None] = do_nothing
         # The callers that entered the running with blocks. Unique keys make a removal atomic.
         self.blocks: dict[object, Caller] = {}
         self.report = Report()
-        self.record_end: Callable[[], None] = _do_nothing  # ends the span and records the metrics
+        self.record_end: Callable[[], None] = do_nothing  # ends the span and records the metrics
         self._pid = os.getpid()
 
     @property
@@ -201,8 +197,8 @@ class Grant:
         """Like error, but faster. The result must not be raised or passed to the application."""
         if self._pid != os.getpid():
             return Lost("the hold belongs to the parent of this forked process")
-        if self.ended.done():
-            return self.ended.result()
+        if error := self.ended.peek():
+            return error
         if not self._expiry and (self.grace or self.limit or not self.deadline.remaining()):
             self._note_expiry()
         return self._expiry

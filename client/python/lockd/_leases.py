@@ -19,14 +19,14 @@ class LeaseRegistry:
     """
 
     def __init__(self) -> None:
-        self._grants: weakref.WeakSet[Grant] = weakref.WeakSet()
-        # Each set lives as long as one of its grants does.
+        # Each set lives as long as one of its grants does. A lease has one token.
         self._by_lease: weakref.WeakValueDictionary[bytes, weakref.WeakSet[Grant]] = weakref.WeakValueDictionary()
-        self._ending: list[bytes] = []  # the lease ID of each pending release or takeover
+        self._by_token: weakref.WeakValueDictionary[int, weakref.WeakSet[Grant]] = weakref.WeakValueDictionary()
+        self._ending: dict[bytes, int] = {}  # the number of pending releases and takeovers of each lease
         # The leases that an unanswered release or takeover can still end at any time.
         self._in_doubt: set[bytes] = set()
         # Pending renewals that do not overlap a release or takeover.
-        self._renewing: dict[object, bytes] = {}
+        self._renewing: dict[bytes, set[object]] = {}
 
     @property
     def has_pending_end(self) -> bool:
@@ -34,9 +34,9 @@ class LeaseRegistry:
 
     def add(self, grant: Grant) -> None:
         grant.has_lock_delay |= any(other.has_lock_delay for other in self.handles(grant.lease))
-        self._grants.add(grant)
         grant.handles = self._by_lease.setdefault(grant.lease, weakref.WeakSet())
         grant.handles.add(grant)
+        self._by_token[grant.token] = grant.handles
 
     def handles(self, lease: bytes) -> list[Grant]:
         """Return the grants that refer to a lease."""
@@ -50,12 +50,12 @@ class LeaseRegistry:
             grant.end(error)
 
     def end_token(self, token: int, error: Error) -> None:
-        for grant in [grant for grant in self._grants if grant.token == token]:
+        for grant in list(self._by_token.get(token, ())):
             grant.end(error)
 
     def end_all(self, error: Error) -> None:
-        for grant in list(self._grants):
-            grant.end(error)
+        for lease in list(self._by_lease):
+            self.end(lease, error)
 
     @contextlib.contextmanager
     def ending(self, lease: bytes, call: Call | None = None) -> Iterator[None]:
@@ -65,8 +65,8 @@ class LeaseRegistry:
         """
         for grant in self.handles(lease):
             grant.end_by_release()
-        self._renewing = {key: other for key, other in self._renewing.items() if other != lease}
-        self._ending.append(lease)
+        self._renewing.pop(lease, set()).clear()
+        self._ending[lease] = self._ending.get(lease, 0) + 1
         try:
             yield
         except BaseException:
@@ -74,19 +74,23 @@ class LeaseRegistry:
                 self._in_doubt.add(lease)
             raise
         finally:
-            self._ending.remove(lease)
+            self._ending[lease] -= 1
+            if not self._ending[lease]:
+                del self._ending[lease]
 
     @contextlib.contextmanager
     def renewing(self, name: str, lease: bytes) -> Iterator[None]:
         """Wrap a renewal. Raises NotHeld if a release or takeover overlaps it."""
         if lease in self._in_doubt:
             raise error_for_code(wire.GONE, f"{name}: an unanswered release or takeover may still end the lease")
-        key = object()
+        key, renewals = object(), self._renewing.setdefault(lease, set())
         if lease not in self._ending:
-            self._renewing[key] = lease
+            renewals.add(key)
         try:
             yield
-            if key not in self._renewing:
+            if key not in renewals:
                 raise error_for_code(wire.GONE, f"{name}: released or taken over during the renewal")
         finally:
-            self._renewing.pop(key, None)
+            renewals.discard(key)
+            if not renewals and self._renewing.get(lease) is renewals:
+                del self._renewing[lease]

@@ -9,19 +9,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import functools
 import math
 import sys
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from . import _nesting, _own_holds, _telemetry, _threads, wire
-from ._commands import Acquire
+from . import _nesting, _outbox, _own_holds, _telemetry, _threads, wire
+from ._commands import Acquire, Release
 from ._drain import is_needed
+from ._engine import Engine
 from ._grant import CLOSED_MESSAGE, SHUTDOWN_MESSAGE, Grant
 from ._job import MIN_WAIT, Job
+from ._loan import MAX_WAIT
 from ._log import log
 from ._messages import Reply
 from ._request import Request
+from ._session_state import SessionState
 from ._worker import Worker
 from .errors import Closed, Error, Lost, Rejected, TimedOut, Unavailable, describe
 
@@ -40,15 +44,19 @@ class AcquireJob(Job[Grant]):
     _timer_limit = math.inf  # the time limit for which the timer was started
 
     def __init__(self, worker: Worker, request: Request) -> None:
-        Job.__init__(self, worker, lambda engine: engine.acquire(request), worker.engine.discard)
+        Job.__init__(self, worker, functools.partial(_acquire, request), worker.engine.discard)
         self._request = request
 
     def result(self) -> Grant:
         if self._request.origin and self._request.origin.enclosing:
             self._reenter_or_reject()
+        self._wait = _telemetry.current_wait()
+        if self._wait and not self._wait.has_span:
+            _outbox.spans.flush()
         return Job.result(self)
 
     def raw_result(self) -> Coroutine[Any, Any, Grant]:
+        self._wait = _telemetry.current_wait()
         origin = self._request.origin
         if origin and origin.enclosing and _own_holds.enclosing_holds(self._request, self.worker.lifecycle):
             return self._result_under_own_hold()
@@ -119,28 +127,59 @@ class AcquireJob(Job[Grant]):
         elif self._task and self._task.cancel():
             self._interruption = error
 
-    def _start(self) -> None:
+    def _new_command(self, session: SessionState) -> Acquire | None:
+        """Return the command that does the whole job, if it can be sent now."""
         engine, request = self.worker.engine, self._request
-        due = request.due
-        if error := self._rejection(due):
+        if not request.is_ordinary() or engine.releases.pending or not engine.turns.is_clear(request):
+            return None
+        if self._wait and not self._wait.has_span:  # the request carries the ID of the span
+            return None
+        self._session, request.owner = session, next(engine.owner_ids)
+        command = Acquire(session, request, self._on_response)
+        if command.trace or request.candidate or self._wait:
+            engine.set_metadata(session, request)
+            command.on_outcome = engine.outcome_observer(session, request)
+        return command
+
+    def new_call(self, session: SessionState) -> Acquire | None:
+        due = self._request.due
+        if self._rejection(due) or not session.deadline.remaining():
+            return None
+        if (self._request.timeout or due != wire.FOREVER) and self._time_limit() < 2 * MAX_WAIT:
+            return None
+        return self._new_command(session)
+
+    def read_response(self, call: Acquire, response: Reply) -> Grant | Error:
+        return self._session.read_grant(call, response.outcome)
+
+    def record(self, result: Grant | Error) -> None:
+        if isinstance(result, Grant):
+            self._session.grants.add(result)
+        self._future.offer(result)
+
+    def _start(self) -> None:
+        if error := self._rejection(self._request.due):
             self._future.set_exception(error)
             return
+        session = self.worker.engine.live_session()
+        self._start_with(self._new_command(session) if session else None)
+
+    def _start_with(self, command: Acquire | None) -> None:
+        """Start the command, or else a task."""
+        engine, request = self.worker.engine, self._request
         engine.acquisitions[self] = request
-        if request.timeout or due != wire.FOREVER:
+        if request.timeout or request.due != wire.FOREVER:
             self._start_timer()
-        session = engine.live_session()
-        is_simple = request.is_ordinary() and not engine.releases.pending and not _telemetry.is_traced()
-        if not session or not is_simple or not engine.turns.is_clear(request):
+        if not command:
             engine.turns.join(request)
             super()._start()
             return
-        self._session, request.owner = session, next(engine.owner_ids)
         engine.calls.add(self)
         if request.wait != wire.FOREVER:
             self._seconds = request.wait / wire.SECOND + engine.config.timeout
             engine.timers.start(self._seconds, self._time_out)
-        self._command = Acquire(session, request, self._on_response)
-        self._command.start()
+        self._command, self._context = command, contextvars.copy_context()
+        command.start()
 
     def _time_out(self) -> None:
         if self._command:
@@ -168,6 +207,8 @@ class AcquireJob(Job[Grant]):
             session.warnings.new_waits.pop(request.place, None)
         if self._timer_limit != math.inf:
             engine.timers.cancel(self._give_up)
+        if self._wait and self._wait.lookup:
+            self._wait.lookup.cancel()
 
     def _on_done(self, task: asyncio.Task[Grant]) -> None:
         self._unregister()
@@ -184,7 +225,7 @@ class AcquireJob(Job[Grant]):
             engine.timers.cancel(self._time_out)
         if isinstance(response, Error):
             # The current context can belong to another call.
-            contextvars.Context().run(self._on_error, command, response)
+            self._context.run(self._on_error, command, response)
             return
         self._unregister()
         try:
@@ -215,6 +256,12 @@ class AcquireJob(Job[Grant]):
             self.worker.engine.discard(self._future.result())
 
 
+async def _acquire(request: Request, engine: Engine) -> Grant:
+    if (wait := _telemetry.current_wait()) and not wait.has_span:
+        await _outbox.spans.flush_async()  # the request carries the ID of the span
+    return await engine.acquire(request)
+
+
 class ReleaseJob(Job[None]):
     """Releases a hold. If the caller stops waiting, the release continues in the background."""
 
@@ -242,6 +289,29 @@ class ReleaseJob(Job[None]):
         self._submit()
         self._abandon()
 
+    def new_call(self, session: SessionState) -> Release | None:
+        if not self._is_one_command() or not session.deadline.remaining():
+            return None
+        if self._patience is not None and self._patience <= MIN_WAIT:
+            return None
+        self._session = session
+        return self.worker.engine.new_release(session, self._grant, self._on_released)
+
+    def read_response(self, call: Release, response: Reply) -> Error | None:
+        return call.error_of(response)
+
+    def record(self, result: Error | None) -> None:
+        self._session.grants.discard(self._grant)
+        self._future.offer(result)
+
+    def _start_with(self, release: Release) -> None:
+        self._register()
+        self._session.grants.discard(self._grant)
+        release.start()
+
+    def _is_one_command(self) -> bool:
+        return self._grant.lease == wire.NO_ID and not self.worker.engine.releases.pending
+
     def _stop_waiting(self) -> None:
         self._abandon()
 
@@ -252,23 +322,28 @@ class ReleaseJob(Job[None]):
                 self.worker.call_soon(self._move_to_background)
 
     def _move_to_background(self) -> None:
-        if self._is_pending:
+        self._start_once()  # the caller may have been interrupted before it submitted the job
+        if self._is_pending and not self._on_finished:
             self._on_finished = self.worker.engine.add_background_release(self._grant)
 
     def _submit(self) -> None:
         try:
-            self.worker.call_soon(self._start)
+            super()._submit()
         except Closed:
             parked = self.worker.parked
             if not parked or self._grant not in parked.grants or sys.is_finalizing():
                 raise
             self._future = parked.release_finished()
 
-    def _start(self) -> None:
+    def _register(self) -> None:
         engine, self._is_pending = self.worker.engine, True
         engine.calls.add(self)
         engine.timers.start(engine.config.timeout, self._time_out)
-        if self._grant.lease == wire.NO_ID and not engine.releases.pending:
+
+    def _start(self) -> None:
+        engine = self.worker.engine
+        self._register()
+        if self._is_one_command():
             engine.start_release(self._grant, self._on_released)
             return
         engine.releases.begin_call()

@@ -13,7 +13,7 @@ import os
 import socket
 import sys
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from . import _clock, _green
 from ._native_loop import NativeLoop
@@ -57,7 +57,7 @@ class Loop(NativeLoop):
 
     def __init__(self, timers: Timers) -> None:
         self.timers = timers
-        self._inbox: collections.deque[tuple[Callable[[], object], contextvars.Context]] = collections.deque()
+        self.inbox: collections.deque[tuple[Callable[[], object], contextvars.Context]] = collections.deque()
         super().__init__()
         self._wakeup: _Pipe | None = _Pipe()
         self.add_reader(self._wakeup.reader.fileno(), self._read_inbox)
@@ -76,7 +76,7 @@ class Loop(NativeLoop):
 
     def post(self, action: Callable[[], object], context: contextvars.Context) -> bool:
         """Queue an action for the next call to wake. The result is false if the loop is closed."""
-        self._inbox.append((action, context))
+        self.inbox.append((action, context))
         return self._wakeup is not None
 
     def wake(self) -> None:
@@ -92,12 +92,17 @@ class Loop(NativeLoop):
     def _read_inbox(self) -> None:
         assert self._wakeup
         self._wakeup.reader.read(256)
-        for _ in range(len(self._inbox)):  # a later action has its own wakeup
-            action, context = self._inbox.popleft()
+        for _ in range(len(self.inbox)):  # a later action has its own wakeup
+            action, context = self.inbox.popleft()
             try:
                 context.run(action)
             except Exception as error:
                 self.call_exception_handler({"message": "a posted action failed", "exception": error})
+
+
+def running_timers() -> Timers:
+    """Return the timers of the engine whose thread is the current one."""
+    return cast(Loop, asyncio.get_running_loop()).timers
 
 
 def numeric_address(host: str, port: int) -> Any:

@@ -123,6 +123,10 @@ def limiting_blocks() -> list[Grant]:
     return blocks
 
 
+def earliest_block_due() -> int:
+    return min((grant.due for grant in limiting_blocks()), default=wire.FOREVER)
+
+
 @contextlib.contextmanager
 def campaigning() -> Iterator[None]:
     """Mark the lock request in the with block as that of a candidate."""

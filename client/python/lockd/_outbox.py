@@ -49,6 +49,9 @@ class Outbox(Service):
             self._items.append(_Item(action, contextvars.copy_context(), Future()))
         self.wake()
 
+    def has_items(self) -> bool:
+        return bool(self._items)
+
     def flush(self, limit: float = math.inf) -> None:
         """Wait for the queued actions, for up to MAX_WAIT or limit seconds, whichever is less."""
         last = self._last_to_await()

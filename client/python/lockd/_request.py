@@ -105,7 +105,7 @@ class Request:
 
     def is_ordinary(self) -> bool:
         """Return whether one command does the whole job, with nothing to check or to clean up."""
-        needs_more = self.ancestors or self.lease_ttl or self.min_hold or self.at_most or self.candidate
+        needs_more = self.ancestors or self.lease_ttl or self.min_hold or self.at_most
         return bool(self.names) and not needs_more
 
     def may_overtake(self) -> bool:

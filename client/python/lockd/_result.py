@@ -66,9 +66,7 @@ class Report:
     @property
     def result(self) -> Result | None:
         """The explicit result, or else the most severe one. A loss overrides its outcome."""
-        result = self.explicit
-        for outcome in _BY_SEVERITY:
-            result = result or self._inferred.get(outcome)
+        result = self.explicit or next(filter(None, map(self._inferred.get, _BY_SEVERITY)), None)
         return dataclasses.replace(result or Result(), outcome="interrupted") if self.lost else result
 
     def interrupted_by(self, error: Lost) -> Report:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
-from ._grant import Deadline, Grant
+from ._grant import Deadline
+from ._holds import Holds
 from .errors import Broken
 
 # The number of revocations stored in addition to one for each hold and each pending request.
@@ -28,19 +27,19 @@ class Revocations:
         if token not in self._deadlines or deadline.until < self._deadlines[token].until:
             self._deadlines[token] = deadline
 
-    def trim(self, grants: Collection[Grant], pending: int) -> None:
+    def trim(self, grants: Holds, pending: int) -> None:
         """Evict old revocations, except those of existing grants."""
         if len(self._deadlines) <= len(grants) + pending + SPARE_CAPACITY:
             return
-        unclaimed = sorted(self._deadlines.keys() - {grant.token for grant in grants})
+        unclaimed = sorted(token for token in self._deadlines if not grants.with_token(token))
         for token in unclaimed[: -(pending + SPARE_CAPACITY // 2)]:
             del self._deadlines[token]
             self._highest_evicted = max(self._highest_evicted, token)
 
-    def find(self, token: int, grants: Collection[Grant]) -> Deadline | None:
+    def find(self, token: int, grants: Holds) -> Deadline | None:
         """Return the revocation deadline of a new grant, which may re-enter an existing grant."""
         if token in self._deadlines:
             return self._deadlines[token]
-        if token <= self._highest_evicted and all(grant.token != token for grant in grants):
+        if token <= self._highest_evicted and not grants.with_token(token):
             return Deadline(0, Broken("", "the grant arrived after too many revocations"))
         return None

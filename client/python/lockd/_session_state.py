@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import hashlib
 import os
 import random
@@ -14,7 +15,8 @@ from . import _watchdog, wire
 from ._commands import Acquire, Cancel, Command, Withdrawn
 from ._config import Config
 from ._connection import Connection
-from ._grant import Deadline, Grant, Limit, check_outcome, safety_margin, validity_period
+from ._grant import Deadline, Grant, Limit, check_outcome, outcome_error, safety_margin, validity_period
+from ._holds import Holds
 from ._log import log
 from ._messages import (
     KeepAliveResponse,
@@ -64,7 +66,7 @@ class SessionState:
 
     @classmethod
     async def open(cls, config: Config, transport: Transport, background: Tasks, turns: Turns) -> SessionState:
-        session_id, metadata = b"priv" + os.urandom(12), config.metadata()
+        session_id, metadata = b"priv" + os.urandom(12), config.metadata().encode()
         call = Call(wire.OPEN, lambda: [session_id, config.ttl, config.grace, metadata])
         reply = await transport.command(call)
         check_outcome("open session", reply)
@@ -80,14 +82,14 @@ class SessionState:
         sent: int,
         cluster_time: int,
     ) -> None:
-        self.ref, self.turns = ref, turns
+        self.ref, self.turns, self.metadata = ref, turns, config.metadata()
         # The ID that identifies the session in reads. See "Private IDs" in client/README.md.
         self.public_id = b"publ" + ref.log_index.to_bytes(8, "big") + hashlib.sha256(ref.id).digest()[:4]
         self.deadline = Deadline(
             sent + validity_period(config.effective_ttl), Lost("the cluster did not confirm the session in time")
         )
         self.ended: Future[Error] = Future()
-        self.grants: set[Grant] = set()
+        self.grants = Holds()
         self._config, self.transport, self._background = config, transport, background
         self._incarnation = next((conn.incarnation for conn in transport.connections), wire.NO_ID)
         self._margin = safety_margin(config.effective_ttl)
@@ -189,7 +191,7 @@ class SessionState:
         finally:
             self.pacer.acknowledge(command)
 
-    async def acquire(self, request: Request, on_outcome: Callable[[Outcome], None] = lambda _: None) -> Grant:
+    async def acquire(self, request: Request, on_outcome: Callable[[Outcome], None] | None = None) -> Grant:
         """Send an Acquire and wait for the grant.
 
         On any error the request is canceled, which also releases the lock if it was granted.
@@ -197,10 +199,9 @@ class SessionState:
         """
         result: Pending[Reply] = Pending()
         command = Acquire(self, request, result.set)
-        command.on_queued = on_outcome
+        command.on_outcome = on_outcome
         try:
             reply = await self._run(command, result)
-            on_outcome(reply.outcome)
         except asyncio.CancelledError:
             self.abandon(command)
             raise
@@ -216,10 +217,26 @@ class SessionState:
         """Return the grant of an Acquire's final Reply, or raise Rejected."""
         request = command.request
         self.warnings.new_waits.pop(request.place, None)
-        self.pacer.acknowledge(command, wait_ended=request.wait != 0)
-        if reply.outcome.code != wire.GRANTED:
-            check_outcome(", ".join(request.names), reply)
-        return self._accept_grant(request, reply.outcome, command.first_sent)
+        self.pacer.acknowledge(command, wait_ended=command.ends_wait)
+        grant = self.read_grant(command, reply.outcome)
+        if isinstance(grant, Error):
+            raise copy.copy(grant)  # the variable would form a cycle with the traceback
+        if not request.lease_ttl:
+            self._add_grant(request, grant)
+        return grant
+
+    def is_idle(self) -> bool:
+        """Return whether a command would be sent at once, and no other one is outstanding."""
+        return self.window.is_idle() and self.pacer.may_acquire()
+
+    def is_routine(self, reply: Reply) -> bool:
+        """Return whether a Reply ends its command, and has no other effect on the session."""
+        code = reply.outcome.code
+        if code in (wire.QUEUED, wire.SESSION_UNKNOWN) or not self.deadline.remaining():
+            return False
+        if code == wire.GRANTED and self._revocations.find(reply.outcome.token, self.grants):
+            return False
+        return not self._was_paused(reply.clock)
 
     def abandon(self, command: Acquire) -> None:
         """Cancel an Acquire in the background, which also releases the lock if it was granted."""
@@ -250,10 +267,16 @@ class SessionState:
         """Record that a caller has received the grant, so that no cleanup ends its minimum hold."""
         self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
 
-    def _accept_grant(self, request: Request, outcome: Outcome, sent: int) -> Grant:
+    def read_grant(self, command: Acquire, outcome: Outcome) -> Grant | Error:
+        """Return the grant or the error that a final outcome stands for, without storing it."""
+        request = command.request
+        if command.on_outcome:
+            command.on_outcome(outcome)
+        if outcome.code != wire.GRANTED and (error := outcome_error(", ".join(request.names), outcome)):
+            return error
         names = (f"{request.names[0]}/{outcome.item}",) if outcome.item else request.names
         if request.lease_ttl:
-            grant = lease_grant(names, outcome, request.lease, sent, request.lease_ttl)
+            grant = lease_grant(names, outcome, request.lease, command.first_sent, request.lease_ttl)
         else:
             grant = Grant(names, outcome, self.deadline, request.owner, wire.NO_ID)
             if request.lacks_item(outcome):
@@ -268,14 +291,16 @@ class SessionState:
         grant.background_release = request.background_release and outcome.code != wire.REENTERED
         if request.at_most and outcome.code != wire.REENTERED:
             grant.limit = Limit(request.at_most)
+        return grant
+
+    def _add_grant(self, request: Request, grant: Grant) -> None:
         if request.min_hold:
             self.keep_min_hold(grant)
-            if outcome.code == wire.GRANTED:  # a re-entry shares the minimum hold of its ancestor
+            if grant.outcome.code == wire.GRANTED:  # a re-entry shares the minimum hold of its ancestor
                 grant.retained_lease = retained_lease(self.ref, grant.token)
         if grace := self._revocations.find(grant.token, self.grants):
             grant.revoke(grace, self._config.effective_ttl)
         self.grants.add(grant)
-        return grant
 
     async def _run(self, command: Command, result: Pending[Reply]) -> Reply:
         """Send a command whose on_done function sets result, and wait for its Reply."""
@@ -411,20 +436,20 @@ class SessionState:
             command.request.on_nominated(ready)
 
     def _handle_successor_ready(self, token: int, index: int) -> None:
-        for grant in self.grants:
-            if grant.token == token:
-                grant.successor_ready_at = max(grant.successor_ready_at, index)
-                grant.on_successor_ready()
+        for grant in self.grants.with_token(token):
+            grant.successor_ready_at = max(grant.successor_ready_at, index)
+            grant.on_successor_ready()
 
     def check_clock(self, cluster_time: int) -> None:
-        """End the session if the local clock was paused, for example by a hypervisor.
+        """End the session if the local clock was paused, for example by a hypervisor."""
+        if self._was_paused(cluster_time) and self.is_alive():
+            self.end("the local clock was paused")
 
-        Cluster time never runs fast, so it can only get ahead if the local clock stopped.
-        """
+    def _was_paused(self, cluster_time: int) -> bool:
+        """Cluster time never runs fast, so it can only get ahead if the local clock stopped."""
         elapsed = wire.now() - self._confirmed_sent
         drift = cluster_time - self._confirmed_cluster_time - elapsed
-        if drift > self._margin + elapsed // 100 and self._confirmed_cluster_time > 0 and self.is_alive():
-            self.end("the local clock was paused")
+        return drift > self._margin + elapsed // 100 and self._confirmed_cluster_time > 0
 
     def _revoke(self, revoked: Revoked) -> None:
         # A node sends a revocation before it confirms a later KeepAlive, so the last confirmed
@@ -435,9 +460,8 @@ class SessionState:
         deadline = Deadline(until, Broken(revoked.operator, revoked.reason, revoked.operator_account))
         self._revocations.add(revoked.token, deadline)
         self._revocations.trim(self.grants, len(self.commands))
-        for grant in self.grants:
-            if grant.token == revoked.token:
-                grant.revoke(deadline, self._config.effective_ttl)
+        for grant in self.grants.with_token(revoked.token):
+            grant.revoke(deadline, self._config.effective_ttl)
 
 
 def lease_grant(names: tuple[str, ...], outcome: Outcome, lease: bytes, sent: int, ttl: int) -> Grant:

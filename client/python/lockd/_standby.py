@@ -10,6 +10,7 @@ import weakref
 from . import wire
 from ._lock_jobs import AcquireJob
 from ._request import Request
+from ._session_state import SessionState
 from ._worker import Worker
 from .errors import Closed
 
@@ -35,6 +36,9 @@ class StandbyJob(AcquireJob):
         self._response_due = request.created_at + min(timeout, worker.engine.config.timeout * wire.SECOND)
         self._pools = sys.modules.get("concurrent.futures.thread")
         self._thread = weakref.ref(threading.current_thread())  # it refers to objects of the application
+
+    def new_call(self, session: SessionState) -> None:
+        """Decline a loan, because only _start has the timers of a standby."""
 
     def _start(self) -> None:
         super()._start()

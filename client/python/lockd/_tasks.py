@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Generic, Protocol, TypeVar, cast
+from typing import Any, Generic, Protocol, TypeVar
 
 from ._grant import Grant
 from ._log import warn_once
-from ._loop import Loop, call_when_done
+from ._loop import call_when_done, running_timers
 from .errors import Error, Lost
 
 T = TypeVar("T")
@@ -42,8 +42,14 @@ class Tasks:
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run work in a task that continues if the caller is canceled, and return its result."""
-        task = self.start(work)
-        await asyncio.wait([task])
+        done: Pending[None] = Pending()  # asyncio.wait would cost more than most work
+
+        def on_done(task: asyncio.Task[T]) -> None:
+            done.set(None)
+            report_bug(task)
+
+        task = self.start(work, on_done)
+        await done.get()
         return task.result()
 
     def __iter__(self) -> Iterator[Cancelable]:
@@ -181,7 +187,7 @@ class Timeout:
 
     def __enter__(self) -> None:
         self._task = current_task()
-        self._timers = cast(Loop, self._task.get_loop()).timers
+        self._timers = running_timers()
         self._timers.start(self._seconds, self._interrupt)
 
     def __exit__(self, exc_type: object, exc: object, traceback: object) -> None:

@@ -1,21 +1,23 @@
 """Spans and metrics, recorded only if OpenTelemetry is installed.
 
-Samplers, span processors, exporters and meters can block, so only the thread of _outbox.spans calls
-them. The engine's thread receives only a trace context, and none of the caller's context variables.
+The application's samplers, span processors and meters can block, so only the thread of
+_outbox.spans calls them. A caller records directly if the SDK has no such code. The engine's thread
+receives only a trace context, and none of the caller's context variables.
 """
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import contextlib
 import contextvars
 import functools
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Sequence
 from typing import Any, cast
 
-from . import _clock, _outbox, _threads, wire
-from ._grant import CLOSED_MESSAGE, Grant
+from . import _clock, _green, _otel_sdk, _outbox, _threads, wire
+from ._grant import CLOSED_MESSAGE, Grant, do_nothing
 from ._messages import Blocker, Holder, Outcome, decode_list
 from ._request import Request
 from ._result import Result
@@ -46,7 +48,36 @@ else:
 
 _EXIT_TIMEOUT = 2  # maximum number of seconds that the exit waits for pending spans
 _NOT_TRACED = contextlib.nullcontext()
+_local = _green.native_local(is_recording=False)  # whether the thread is calling the SDK
 _BLOCK_KEY = "lockd.block"  # the grant of the innermost with block, and the context outside it
+
+
+class _Recorder:
+    """Calls the providers that the application had at the start of a request."""
+
+    def __init__(self, has_meter: bool, never_blocks: bool) -> None:
+        self._has_meter, self._never_blocks = has_meter, never_blocks
+
+    def run(self, action: Callable[..., None], *arguments: object) -> None:
+        """Call action after the earlier ones, and now if that cannot block."""
+        # A signal handler must not wait for a mutex of the SDK that its own thread holds.
+        if not self._never_blocks or _local.is_recording or _outbox.spans.has_items() or _threads.is_own_thread():
+            _outbox.spans.submit(functools.partial(action, *arguments))
+            return
+        try:
+            _local.is_recording = True
+            action(*arguments)
+        finally:
+            _local.is_recording = False
+
+    def measure(self, histogram: metrics.Histogram, value: float, labels: dict[str, str], span: trace.Span) -> None:
+        """Record a value, whose exemplar refers to the span."""
+        if self._has_meter:
+            token = context.attach(trace.set_span_in_context(span))
+            try:
+                histogram.record(value, labels)
+            finally:
+                context.detach(token)
 
 
 class _Origin:
@@ -57,21 +88,40 @@ class _Origin:
 
 
 class Wait(_Origin):
-    """The span and the metric of one request for a lock. Its methods never block."""
+    """The span and the metric of one request for a lock. Its methods never block.
 
-    def __init__(self, request: Request) -> None:
-        super().__init__(_encode(trace.get_current_span()))
-        self.recording = False
+    Its with block runs the job. The job ends the span, unless it is abandoned.
+    """
+
+    has_span = recording = False
+    holders: Sequence[Holder] = ()  # at the time when the request was queued
+    lookup: asyncio.Task[None] | None = None  # reads the holders
+    _blockers: Sequence[Blocker] = ()
+    _ahead: int | None = None
+    _answered_at: tuple[float, int] | None = None  # the caller can be late to end the span
+    _ended = False
+
+    def __init__(self, request: Request, recorder: _Recorder) -> None:
+        self.recorder, self.parent = recorder, context.get_current()
+        self.trace = self.parent_trace = _encode(trace.get_current_span(self.parent))
         self.span: trace.Span = trace.INVALID_SPAN
-        # The attributes that the span shares with that of the hold.
-        self.attributes = {**_name_attributes(request.names), "lockd.lock.mode": enum_name(MODES, request.mode)}
-        self.holders: list[Holder] = []  # at the time when the request was queued
-        self._blockers: list[Blocker] = []
-        self._ahead: int | None = None
-        self._started_at, self._ended = _clock.monotonic(), False
-        _outbox.spans.submit(
-            functools.partial(self._start, self.attributes.copy(), context.get_current(), time.time_ns())
-        )
+        # The attributes that the span shares with the span of the hold.
+        self.attributes = _name_attributes(request.names)
+        self.attributes["lockd.lock.mode"] = enum_name(MODES, request.mode)
+        self._started_at = _clock.monotonic()
+        recorder.run(self._start, self.attributes.copy(), time.time_ns())
+
+    def __enter__(self) -> None:
+        self._token = _origin.set(self)
+
+    def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            _origin.reset(self._token)
+        except ValueError:  # the garbage collector has closed the coroutine
+            pass
+        del self._token  # it refers to the caller's variables
+        if not self._ended:
+            self.end(error)
 
     def note_outcome(self, session_id: bytes, outcome: Outcome) -> None:
         """Store the details of a response to the request."""
@@ -79,40 +129,53 @@ class Wait(_Origin):
             self._ahead = outcome.waiters_ahead
         elif outcome.code in (wire.GRANTED, wire.REENTERED):
             self.attributes["lockd.session.id"] = session_id.hex()
-        self._blockers += decode_list(Blocker, outcome.blocked_by)
+            self._answered_at = _clock.monotonic(), time.time_ns()
+        if outcome.blocked_by:
+            self._blockers = [*self._blockers, *decode_list(Blocker, outcome.blocked_by)]
 
     def end(self, result: Grant | BaseException | None) -> None:
         """End the span. Later calls do nothing."""
         if self._ended:
             return
-        self._ended, duration, end_time = True, _clock.monotonic() - self._started_at, time.time_ns()
-        outcome = "not_acquired" if isinstance(result, NotAcquired) else "error"
-        attributes = self.attributes.copy()
+        self._ended = True
+        ended_at, end_time = self._answered_at or (_clock.monotonic(), time.time_ns())
+        labels = {"lockd.outcome": "not_acquired" if isinstance(result, NotAcquired) else "error"}
+        attributes: dict[str, Any] = {}
+        failure = None
         if isinstance(result, Grant):
-            outcome, previous = "acquired", enum_name(END_REASONS, result.outcome.previous.how)
-            attributes |= {"lockd.token": result.token, "lockd.previous": previous}
+            labels["lockd.outcome"] = "acquired"
+            attributes["lockd.token"] = result.token
+            attributes["lockd.previous"] = enum_name(END_REASONS, result.outcome.previous.how)
+        elif not isinstance(result, NotAcquired):
+            failure = _wait_error_type(result), str(result) if isinstance(result, Error) else type(result).__name__
+        if session_id := self.attributes.get("lockd.session.id"):
+            attributes["lockd.session.id"] = session_id
         if self._ahead is not None:
             attributes["lockd.queue.ahead"] = self._ahead
-        failure = str(result) if isinstance(result, Error) else type(result).__name__
-        error_type = _wait_error_type(result)
+        self.recorder.run(self._finish, attributes, labels, failure, ended_at - self._started_at, end_time)
 
-        def record() -> None:
-            labels = {"lockd.outcome": outcome}
-            self.span.set_attributes({**attributes, **labels})
-            self._link_to_blockers()
-            if outcome == "error":
-                labels |= _mark_failed(self.span, error_type, failure)
-            with trace.use_span(self.span):
-                _wait_histogram.record(duration, labels)
-            self.span.end(end_time)
-
-        _outbox.spans.submit(record)
-
-    def _start(self, attributes: dict[str, Any], parent: context.Context, start_time: int) -> None:
-        self.span = _tracer.start_span(
-            "lockd.lock.wait", parent, kind=trace.SpanKind.CLIENT, attributes=attributes, start_time=start_time
+    def _start(self, attributes: dict[str, Any], start_time: int) -> None:
+        span = self.span = _tracer.start_span(
+            "lockd.lock.wait", self.parent, kind=trace.SpanKind.CLIENT, attributes=attributes, start_time=start_time
         )
-        self.trace, self.recording = _encode(self.span) or self.trace, self.span.is_recording()
+        self.trace, self.recording = _encode(span) or self.trace, span.is_recording()
+        self.has_span = True
+
+    def _finish(
+        self,
+        attributes: dict[str, Any],
+        labels: dict[str, str],
+        failure: tuple[str, str] | None,
+        duration: float,
+        end_time: int,
+    ) -> None:
+        self.span.set_attributes({**attributes, **labels})
+        if self._blockers or self.holders:
+            self._link_to_blockers()
+        if failure:
+            labels |= _mark_failed(self.span, *failure)
+        self.recorder.measure(_wait_histogram, duration, labels, self.span)
+        self.span.end(end_time)
 
     def _link_to_blockers(self) -> None:
         """Link the span to the holds for which the request waited.
@@ -167,12 +230,25 @@ def _decode(data: bytes) -> trace.SpanContext:
     return trace.SpanContext(trace_id, span_id, is_remote=True, trace_flags=trace.TraceFlags(flags))
 
 
-def _is_enabled() -> bool:
-    """Return whether the application has a provider other than the API's, which record nothing."""
-    return _INSTALLED and not (
-        type(trace.get_tracer_provider()).__module__ == "opentelemetry.trace"
-        and type(metrics.get_meter_provider()).__module__.startswith("opentelemetry.metrics")
-    )
+def _current_recorder() -> _Recorder | None:
+    """Return a recorder if the application has a provider that records anything."""
+    if not _INSTALLED:
+        return None
+    tracer_provider, meter_provider = trace.get_tracer_provider(), metrics.get_meter_provider()
+    arguments = tracer_provider, meter_provider, _otel_sdk.span_processors(tracer_provider)
+    try:
+        return _new_recorder(*arguments)
+    except TypeError:  # an object of the application is not hashable
+        return _new_recorder.__wrapped__(*arguments)
+
+
+@functools.lru_cache(maxsize=1)
+def _new_recorder(tracer_provider: object, meter_provider: object, processors: object) -> _Recorder | None:
+    has_meter = not _otel_sdk.is_noop(meter_provider)
+    if _otel_sdk.is_noop(tracer_provider) and not has_meter:
+        return None
+    _register_flush()
+    return _Recorder(has_meter, _otel_sdk.never_blocks(tracer_provider, meter_provider))
 
 
 def flush_at_exit() -> None:
@@ -197,11 +273,6 @@ def engine_context() -> contextvars.Context:
     return result
 
 
-def is_traced() -> bool:
-    """Return whether the caller has a span or records its wait. Only the engine may call it."""
-    return _origin.get() is not None
-
-
 def trace_context() -> bytes | None:
     """Return the caller's span context in wire format, or None. Only the engine may call it."""
     origin = _origin.get()
@@ -214,60 +285,50 @@ def current_wait() -> Wait | None:
 
 
 def trace_wait(request: Request) -> contextlib.AbstractContextManager[None]:
-    """Trace the job that the block runs. The engine ends the span, unless the job is abandoned."""
-    return _trace_wait(request) if _INSTALLED and _is_enabled() else _NOT_TRACED
+    """Trace the job that the block runs."""
+    recorder = _current_recorder()
+    return Wait(request, recorder) if recorder else _NOT_TRACED
 
 
-@contextlib.contextmanager
-def _trace_wait(request: Request) -> Iterator[None]:
-    _register_flush()
-    wait = Wait(request)
-    token = _origin.set(wait)
-    try:
-        yield
-    except BaseException as error:
-        wait.end(error)
-        raise
-    finally:
-        wait.end(None)
-        with contextlib.suppress(ValueError):  # the garbage collector has closed the coroutine
-            _origin.reset(token)
-
-
-def start_hold(grant: Grant) -> None:
+def start_hold(grant: Grant, wait: Wait | None) -> None:
     """Start the span of a hold. Its parent is the caller's span, or else the span of the wait."""
     # A session hold other than a shard follows trace_wait, which has already checked the providers.
-    if (grant.lease == wire.NO_ID and not _origin.get() and not grant.outcome.item) or not _is_enabled():
+    if not wait and grant.lease == wire.NO_ID and not grant.outcome.item:
         return
-    _register_flush()
-    start_time, started_at, wait = time.time_ns(), _clock.monotonic(), current_wait()
+    if not (recorder := wait.recorder if wait else _current_recorder()):
+        return
+    start_time, started_at = time.time_ns(), _clock.monotonic()
     attributes = {**(wait.attributes if wait else {}), **_name_attributes(grant.names), "lockd.token": grant.token}
     unrecorded = _threads.new_lock()
 
     def start(parent: context.Context) -> None:
-        if wait and not _encode(trace.get_current_span(parent)):
+        if wait and not wait.parent_trace:
             parent = trace.set_span_in_context(wait.span, parent)
         span = _tracer.start_span("lockd.lock.hold", parent, attributes=attributes, start_time=start_time)
-        grant.span = span if _encode(span) else None
-        grant.report.hold_span = _encode(span) if span.is_recording() else None
+        ids = _encode(span)
+        grant.span = span if ids else None
+        grant.report.hold_span = ids if span.is_recording() else None
 
     def record_end() -> None:
-        if unrecorded.acquire(blocking=False):
+        if unrecorded.acquire(False):
+            grant.record_end = do_nothing  # this function refers to the grant
             end = _clock.monotonic() - started_at, time.time_ns()
-            _outbox.spans.submit(functools.partial(_end_hold, grant, grant.error(), grant.report.result, *end))
+            recorder.run(_end_hold, recorder, grant, grant.shared_error(), grant.report.result, *end)
 
     def on_end(ended: Future[Error]) -> None:
         # A leader that yields keeps its hold. At exit, the providers have already shut down.
         if not isinstance(ended.result(), Yielded) and not _threads.is_exiting():
             record_end()
 
-    _outbox.spans.submit(functools.partial(start, context.get_current()))
+    recorder.run(start, context.get_current())
     grant.record_end = record_end
     if grant.lease == wire.NO_ID:  # a lease outlives its client, so only a release ends its span
         grant.ended.add_done_callback(on_end)
 
 
-def _end_hold(grant: Grant, error: Error | None, result: Result | None, duration: float, end_time: int) -> None:
+def _end_hold(
+    recorder: _Recorder, grant: Grant, error: Error | None, result: Result | None, duration: float, end_time: int
+) -> None:
     span: trace.Span = grant.span or trace.INVALID_SPAN
     outcome = result.outcome if result else None
     labels: dict[str, str] = {}
@@ -281,8 +342,7 @@ def _end_hold(grant: Grant, error: Error | None, result: Result | None, duration
         labels = _mark_failed(span, outcome, outcome)
     if outcome:
         span.set_attribute("lockd.outcome", outcome)
-    with trace.use_span(span):
-        _hold_histogram.record(duration, labels)
+    recorder.measure(_hold_histogram, duration, labels, span)
     span.end(end_time)
 
 
@@ -290,7 +350,7 @@ def enter_hold(grant: Grant) -> None:
     """Make the span of a hold the current one, unless a blocked processor has delayed its start."""
     if grant.span:
         outer = context.get_current()
-        context.attach(context.set_value(_BLOCK_KEY, (grant, outer), trace.set_span_in_context(grant.span)))
+        context.attach(context.set_value(_BLOCK_KEY, (grant, outer), trace.set_span_in_context(grant.span, outer)))
 
 
 def leave_hold(grant: Grant) -> None:

@@ -73,6 +73,11 @@ class Future(Generic[T]):
             raise error
         return result
 
+    def peek(self) -> T | None:
+        """Return the result, or None if there is none."""
+        result: T | None = self._outcome[None][0] if self._outcome else None
+        return result
+
     def outcome(self) -> tuple[T | None, BaseException | None]:
         """Return the result and the exception of a completed future."""
         return self._outcome[None]
@@ -87,11 +92,17 @@ class Future(Generic[T]):
     def set_exception(self, error: BaseException) -> None:
         self._complete((None, error))
 
+    def offer(self, outcome: T | BaseException) -> None:
+        """Set the result or exception, unless the future is complete."""
+        self._outcome.setdefault(None, (None, outcome) if isinstance(outcome, BaseException) else (outcome, None))
+        if self._callbacks:
+            self._run_callbacks()
+
     def add_done_callback(self, callback: Callable[[Future[T]], object]) -> None:
         """Call callback in the thread that completes the future, or now if it is complete."""
         self._callbacks.append(callback)
         if self._outcome:
-            self._run_callbacks()
+            self._run_callbacks(own=callback)
 
     def remove_done_callback(self, callback: Callable[[Future[T]], object]) -> None:
         if not self._outcome:  # a failing list.remove can replace KeyboardInterrupt with its error
@@ -106,7 +117,7 @@ class Future(Generic[T]):
         if self._callbacks:
             self._run_callbacks()
 
-    def _run_callbacks(self) -> None:
+    def _run_callbacks(self, own: object = None) -> None:
         while self._callbacks:
             try:
                 callback = self._callbacks.pop(0)
@@ -115,6 +126,8 @@ class Future(Generic[T]):
             try:
                 callback(self)
             except Exception:  # the remaining callbacks and the engine must still run
+                if callback is own:  # the exception can come from the caller's signal handler
+                    raise
                 sys.excepthook(*sys.exc_info())
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 from collections.abc import Callable
 
 from . import _clock
+from ._expiries import Expiries, Watched
 
 _SCHEDULING_DELAY = 0.1  # seconds
 
@@ -20,6 +22,16 @@ class Timers:
         self._recent: dict[Callable[[], None], float] = {}  # the time at which each function is due
         self._scheduled: dict[Callable[[], None], asyncio.TimerHandle] = {}
         self._will_schedule = False
+        self._polls: dict[int, _Poll] = {}  # by interval
+
+    def watch(self, watched: Watched, interval: int) -> None:
+        """Watch a deadline, and read the clock at least once per interval in nanoseconds.
+
+        The clock is polled because timers do not advance while the machine is suspended.
+        """
+        if interval not in self._polls:
+            self._polls[interval] = _Poll(interval, self._polls)
+        self._polls[interval].add(watched)
 
     def start(self, seconds: float, action: Callable[[], None]) -> None:
         """Call action after seconds. Call cancel in any case, even after action has run."""
@@ -40,3 +52,35 @@ class Timers:
         for action, due in self._recent.items():
             self._scheduled[action] = loop.call_at(due, action)
         self._recent, self._will_schedule = {}, False
+
+
+class _Poll:
+    """Checks deadlines with one timer, and removes itself from polls after the last one."""
+
+    def __init__(self, interval: int, polls: dict[int, _Poll]) -> None:
+        self._interval, self._polls, self._expiries = interval, polls, Expiries()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def add(self, watched: Watched) -> None:
+        self._expiries.add(watched)
+        self._check_within(watched.remaining())
+
+    def _check_within(self, nanoseconds: int) -> None:
+        loop = asyncio.get_running_loop()
+        due = loop.time() + min(nanoseconds, self._interval) / _clock.SECOND
+        if self._timer and self._timer.when() <= due:
+            return
+        if self._timer:
+            self._timer.cancel()
+        self._timer = loop.call_at(due, self._check, context=contextvars.Context())
+
+    def _check(self) -> None:
+        self._timer = None
+        nanoseconds: int | None = 0  # if a function raises, the others must still run
+        try:
+            nanoseconds = self._expiries.check()
+        finally:
+            if nanoseconds is not None:
+                self._check_within(nanoseconds)
+            elif not self._timer:
+                del self._polls[self._interval]

@@ -53,6 +53,8 @@ class Call:
     first_sent = 0
     attempt_sent = 0  # send time of the attempt that received the response
     attempts = 0  # number of attempts that may take effect
+    # The connection, request ID and send time of a first attempt that a caller has made on a loan.
+    early_attempt: tuple[Connection, int, int] | None = None
     failures = 0
     lease_token = 0  # token of the lease that the request renews or takes over
     broken: Broken | None = None  # a break of that lease
@@ -103,7 +105,7 @@ class Transport:
         self._calls: dict[Call, int] = {}  # with the number that orders each
         # The calls that wait for a retry. Those for one lock are retried together.
         self._retries: dict[tuple[Connection, str | Call], _Retry] = {}
-        self._ids = itertools.count(1)
+        self.new_id = itertools.count(1).__next__  # any thread may call it
         self._tasks, self.timers = Tasks(), timers
         self._migration = Migration(dialer, self._migrate)
         self._connecting: asyncio.Task[None] | None = None
@@ -132,7 +134,7 @@ class Transport:
 
     def start(self, call: Call) -> None:
         """Send a request, and retry it until stop is called, which its finish method must do."""
-        self._calls[call] = next(self._ids)
+        self._calls[call] = self.new_id()
         for conn in self.connections:
             if self._retries and (earlier := self._retries.get((conn, call.name or call))):
                 earlier.calls.append(call)
@@ -166,6 +168,13 @@ class Transport:
         ranking = self._dialer.ranking
         is_confirmed = conn in self.connections and not self._unconfirmed_connections and not self._connecting
         return is_confirmed and conn.node == ranking.leader and len(ranking.nodes) > 1
+
+    def idle_connection(self) -> Connection | None:
+        """Return the only connection if no response is due on it, and nothing waits to be sent."""
+        if len(self.connections) != 1 or self._connecting or self._retries or self._migration.found:
+            return None
+        ((conn, attempts),) = self.connections.items()
+        return conn if not attempts and conn.is_idle() else None
 
     def newest_connection(self) -> Connection | None:
         return next(reversed(self.connections), None)
@@ -250,11 +259,15 @@ class Transport:
             self._response_timer.start()
 
     def _send(self, call: Call, conn: Connection) -> None:
-        request_id, now = next(self._ids), wire.now()
-        call.first_sent = call.first_sent or now
+        early_conn, request_id, sent = call.early_attempt or (None, 0, 0)
+        call.early_attempt = None
+        if early_conn is not conn:
+            request_id, sent = self.new_id(), wire.now()
+        call.first_sent = call.first_sent or sent
         call.attempts += 1
-        self.connections[conn][request_id] = call, now
-        conn.send(call.kind, call.message(request_id, conn))
+        self.connections[conn][request_id] = call, sent
+        if early_conn is not conn:
+            conn.send(call.kind, call.message(request_id, conn))
         self._response_timer.start()
         self.probe.watch_requests(conn)
 
@@ -282,7 +295,7 @@ class Transport:
         if self.listener:
             self.listener.handle_message(conn, kind, fields)
         if kind == wire.REVOKED:
-            self._handle_lease_break(decode(Revoked, fields))
+            self._handle_lease_break(conn, decode(Revoked, fields))
         elif kind == wire.NODES:
             self._response_timer.nodes_changed_at = conn.received_at
             self._migration.handle_nodes(conn)
@@ -300,11 +313,11 @@ class Transport:
             if self._calls or self.listener:
                 self.start_failover()
 
-    def _handle_lease_break(self, revoked: Revoked) -> None:
+    def _handle_lease_break(self, conn: Connection, revoked: Revoked) -> None:
         """Record a break that a node reports before it responds to a renewal or takeover."""
         if decode(Ref, revoked.session).id != wire.NO_ID or revoked.end_reason != wire.BROKEN:
             return
-        for call in self._calls:
+        for call, _ in self.connections.get(conn, {}).values():
             if call.lease_token == revoked.token:
                 call.broken = Broken(revoked.operator, revoked.reason, revoked.operator_account)
 

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from . import wire
 
+# The state of a window without outstanding commands: the last sequence number, and the finished
+# waits that are not reported yet.
+Position = tuple[int, list[int]]
+
 
 class RequestWindow:
     """Assigns sequence numbers and tracks which command results the client has received."""
@@ -21,6 +25,18 @@ class RequestWindow:
         reserved for Cancel commands, so that an outstanding command can always be canceled.
         """
         return self._seq < self.acked + wire.WINDOW // 2
+
+    def is_idle(self) -> bool:
+        """Return whether no command is outstanding, and the next one can report all waits."""
+        return self.acked == self._seq and len(self.seen) <= wire.MAX_SEEN
+
+    def position(self) -> Position:
+        """Return the state of an idle window."""
+        return self._seq, self.seen.copy()
+
+    def restore(self, position: Position) -> None:
+        self._seq, seen = position
+        self.acked, self.seen = self._seq, seen.copy()
 
     def is_outstanding(self, seq: int) -> bool:
         return seq > self.acked and seq not in self._completed

@@ -14,7 +14,7 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _clock, _exit, _green, _log, _nesting, _parking, _service, _telemetry, _threads
+from . import _clock, _exit, _green, _loan, _log, _nesting, _parking, _service, _telemetry, _threads
 from ._config import Config
 from ._drain import Drain
 from ._engine import Engine
@@ -52,7 +52,7 @@ class Worker:
     def __init__(self, config: Config) -> None:
         runner = _Runner(config)
         self.engine, self.lifecycle, self._runner = runner.engine, runner.engine.lifecycle, runner
-        self.call_soon, self.close = runner.call_soon, runner.close
+        self.call_soon, self.current_loan, self.close = runner.call_soon, runner.current_loan, runner.close
         self.drain, self.stopped = runner.drain, runner._stopped
         finalizer: Any = weakref.finalize(self, runner.close_when_idle)
         finalizer.atexit = False
@@ -116,6 +116,7 @@ class _Runner:
         self._exit_tasks = Tasks()
         self._mutex = _threads.new_mutex()  # guards the loop, and the step to STOPPING
         self._loop: Loop | None = None
+        self._lender: _loan.Lender | None = None
 
     @property
     def inherited(self) -> bool:
@@ -131,6 +132,10 @@ class _Runner:
         if "greenlet" in sys.modules:
             _green.open_main_mailbox()
         self._post_and_wake(self._post_action, action, _telemetry.engine_context())
+
+    def current_loan(self) -> _loan.Loan | None:
+        """Return the loan on which the caller can send a request without waking the thread."""
+        return self._lender.loan if self._lender and self._pid == os.getpid() else None
 
     def close(self) -> Future[None]:
         """Start closing, and return a future that completes when the thread has stopped."""
@@ -237,6 +242,9 @@ class _Runner:
             _exit.at_multiprocessing_exit(_release_all)
         loop = contextvars.Context().run(Loop, self.engine.timers)  # the loop would keep the caller's variables
         loop.set_exception_handler(_log_loop_error)
+        if _loan.is_supported():
+            self._lender = _loan.Lender(self.engine, loop.inbox)
+            loop.set_sleep(self._lender.sleep)
         _running.add(self)
         try:
             _threads.start_own_thread("lockd", lambda: self._run(loop))
@@ -257,6 +265,8 @@ class _Runner:
                 _threads.allow_waiting()
                 parked.release_finished().result()
         finally:
+            if self._lender:
+                self._lender.close()
             _running.discard(self)
             _service.remove_client(self)
             self._finish()

@@ -14,6 +14,7 @@ import lockd
 import small
 from lockd import _messages, wire
 from lockd._job import Job
+from lockd._loan import Loan
 
 NODE = os.environ["LOCKD_ENDPOINTS"]
 TIMEOUT = 60
@@ -60,6 +61,11 @@ def simulate_suspend(seconds: int) -> contextlib.AbstractContextManager[object]:
     """Simulate a system suspend by advancing the clock without firing timers."""
     now = wire.now
     return mock.patch.object(wire, "now", lambda: now() + seconds * wire.SECOND)
+
+
+def without_loans() -> contextlib.AbstractContextManager[object]:
+    """Make the engine send all requests, for a test that intercepts them there."""
+    return mock.patch.object(Loan, "send", return_value=None)
 
 
 class ClientTest(unittest.TestCase):

@@ -14,7 +14,7 @@ import lockd
 from lockd import wire
 from lockd._connection import Connection
 from tests import test_exit
-from tests.support import OVERLOADED, TIMEOUT, ClientTest, wait_until
+from tests.support import OVERLOADED, TIMEOUT, ClientTest, wait_until, without_loans
 
 # Drops the first attempt of each release, so that only a client that waits delivers it.
 DROP_FIRST_RELEASE = """
@@ -46,7 +46,7 @@ def stuck_release(token: int) -> Iterator[threading.Semaphore]:
         else:
             send(conn, kind, fields)
 
-    with mock.patch.object(Connection, "send", reject):
+    with without_loans(), mock.patch.object(Connection, "send", reject):
         yield attempts
 
 

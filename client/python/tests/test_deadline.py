@@ -16,6 +16,7 @@ import lockd
 from lockd import _threads, wire
 from lockd._connection import Connection
 from lockd._grant import outcome_error
+from lockd._job import Job
 from lockd._lock_jobs import ReleaseJob
 from lockd._messages import bare_outcome
 from lockd._tasks import current_task
@@ -106,9 +107,10 @@ class BlockingTest(ClientTest):
 
     def test_timeout_limits_neither_the_work_nor_the_release(self) -> None:
         lock = self.client.lock(self.name, timeout=SOON)
-        with simulate_suspend(SOON), mock.patch.object(_threads, "wait", wraps=_threads.wait) as wait, lock:
-            lock.check()
-        self.assertEqual([call.args[1] for call in wait.call_args_list], [None])
+        with simulate_suspend(SOON), mock.patch.object(Job, "result", autospec=True, side_effect=Job.result) as result:
+            with lock:
+                lock.check()
+            self.assertEqual([call.args[0]._patience for call in result.call_args_list], [None])
 
     def test_deadline_applies_to_a_block_that_a_helper_has_entered(self) -> None:
         def enter(stack: contextlib.ExitStack) -> None:

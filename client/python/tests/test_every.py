@@ -19,7 +19,7 @@ from lockd._connection import Connection
 from lockd._options import build_request
 from lockd._session_state import SessionState
 from lockd._transport import Call, Transport
-from tests.support import DISTANT_MONTH, TIMEOUT, ClientTest, break_hold, is_queued, wait_until
+from tests.support import DISTANT_MONTH, TIMEOUT, ClientTest, break_hold, is_queued, wait_until, without_loans
 
 YEARLY = f"0 0 1 {DISTANT_MONTH} * UTC"
 RUN_FAILED, RUN_BLOCKED, RUN_UNFINISHED, PERIOD_OVER, CLOCK_AHEAD = range(28, 33)
@@ -297,7 +297,7 @@ class CompletionTest(EveryTest):
             elif lose_session and transport.listener:
                 asyncio.get_running_loop().call_soon(transport.listener.end, "lost")
 
-        with mock.patch.object(Transport, "_send", intercept):
+        with without_loans(), mock.patch.object(Transport, "_send", intercept):
             yield
             if not lose_session:
                 self.end_session()

@@ -29,7 +29,7 @@ from lockd._revocations import SPARE_CAPACITY, Revocations
 from lockd._session_state import SessionState
 from lockd._transport import Transport
 from lockd.errors import Rejected
-from tests.support import NODE, TIMEOUT, ClientTest, is_queued, simulate_suspend, wait_until
+from tests.support import NODE, TIMEOUT, ClientTest, is_queued, simulate_suspend, wait_until, without_loans
 
 AFTER_MAIN = """
 import socket, sys, threading, lockd
@@ -219,8 +219,10 @@ class FaultsTest(ClientTest):
         self.assertIsInstance(caught.exception, lockd.Lost)
 
     def test_revocations_are_bounded_and_never_dropped(self) -> None:
-        grants = [self.client.lock(self.name + suffix)._grant for suffix in ("/intact", "/broken")]
-        intact, broken = (grant.token for grant in grants)
+        intact, broken = (self.client.lock(self.name + suffix).token for suffix in ("/intact", "/broken"))
+        session = self.client._worker.engine.current_session
+        assert session
+        grants = session.grants
         revocations, deadline = Revocations(), Deadline(1, lockd.Broken("oncall", "stuck"))
         tokens = range(broken, broken + 3 * SPARE_CAPACITY)
         for token in tokens:
@@ -303,6 +305,7 @@ class LockJobTest(ClientTest):
 
     def test_request_without_a_response_is_canceled(self) -> None:
         with (
+            without_loans(),
             mock.patch.object(Transport, "_handle_response"),
             mock.patch.dict(vars(self.client._config), timeout=0.05),
         ):

@@ -13,6 +13,7 @@ from unittest import mock
 
 import lockd
 from lockd import _messages, _shards, wire
+from lockd._commands import Acquire
 from lockd._engine import Engine
 from lockd._grant import Grant
 from lockd._request import Request
@@ -65,12 +66,12 @@ class PoolTest(ClientTest):
 
     def test_repeated_grant_without_an_item_is_lost(self) -> None:
         self.client.set_pool(self.name, count=1)
-        accept = SessionState._accept_grant
+        read_grant = SessionState.read_grant
 
-        def drop_item(session: SessionState, request: Request, outcome: _messages.Outcome, sent: int) -> Grant:
-            return accept(session, request, outcome._replace(item=""), sent)
+        def drop_item(session: SessionState, command: Acquire, outcome: _messages.Outcome) -> Grant | lockd.Error:
+            return read_grant(session, command, outcome._replace(item=""))
 
-        with mock.patch.object(SessionState, "_accept_grant", drop_item):
+        with mock.patch.object(SessionState, "read_grant", drop_item):
             lock = self.client.lock(self.name, any_item=True)
         self.assertRaises(lockd.Lost, lock.release)
 

@@ -118,7 +118,7 @@ class ResultTest(ClientTest):
         with mock.patch.object(Connection, "send", autospec=True, side_effect=Connection.send) as send:
             lock.release()
             lease.release()
-        last_fields = {kind: fields[-1] for (_, kind, fields), _ in send.call_args_list}
+        last_fields = {kind: fields[-1] for (_, kind, fields, *_), _ in send.call_args_list}
         self.assertEqual((last_fields[wire.RELEASE], last_fields[wire.RELEASE_LEASE]), (lock.token, lease.token))
 
     def test_leases_report_and_receive_results(self) -> None:

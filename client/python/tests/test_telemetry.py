@@ -231,3 +231,31 @@ class ExitTest(test_exit.ProgramTest):
             atexit.register(exiting.set)
         """)
         self.assertEqual(output.split(), ["lockd.lock.wait", "lockd.lock.hold", "shutdown"])
+
+    def test_caller_records_only_while_the_sdk_cannot_block(self) -> None:
+        output = self.run_program("""
+            from unittest import mock
+            from opentelemetry import metrics, trace
+            from opentelemetry.sdk.metrics import MeterProvider, export
+            from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
+            from opentelemetry.sdk.trace.export import BatchSpanProcessor
+            from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+            provider, exporter, reader = TracerProvider(), InMemorySpanExporter(), export.InMemoryMetricReader()
+            provider.add_span_processor(BatchSpanProcessor(exporter))
+            trace.set_tracer_provider(provider)
+            metrics.set_meter_provider(MeterProvider([reader]))
+            spans = lockd._outbox.spans
+            with mock.patch.object(spans, "submit", wraps=spans.submit) as submit:
+                with client.lock(name):
+                    trace_id, current = client.holders(name)[0].trace_id, trace.get_current_span()
+                print(submit.call_count)
+                provider.force_flush()
+                wait, hold = exporter.get_finished_spans()
+                print(hold.parent == wait.context, hold.context == current.context)
+                print(trace_id == trace.format_trace_id(wait.context.trace_id), len(wait.attributes))
+                print(len(reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics))
+                provider.add_span_processor(SpanProcessor())
+                client.lock(name).release()
+                print(submit.call_count)
+        """)
+        self.assertEqual(output.split(), ["0", "True", "True", "True", "6", "2", "4"])

@@ -1,10 +1,12 @@
 import os
 import ssl
+import sys
 import unittest
 from unittest import mock
 
 import lockd
-from tests.support import TIMEOUT
+from lockd import _loan
+from tests.support import TIMEOUT, wait_until
 
 PEM = os.environ["TEST_PEM"]  # a self-signed certificate and its key
 
@@ -26,6 +28,18 @@ class TLSTest(unittest.TestCase):
             client.close()  # a TLS close_notify would count as the death of the process
             self.assertRaises(lockd.NotAcquired, other.lock, "block", wait=0.1)
         self.assertEqual(other.holders("block"), [])
+
+    @unittest.skipUnless(_loan.is_supported() and sys.version_info >= (3, 11), "loans require epoll and Python 3.11")
+    def test_caller_sends_its_own_requests(self) -> None:
+        with lockd.Client(timeout=TIMEOUT, ca_file=PEM, cert_file=PEM) as client:
+
+            def use_loan() -> object:
+                with client.lock("lent", value=bytes(20_000)):  # the response has two records
+                    self.assertEqual(client.holders("lent")[0].value, bytes(20_000))
+                client.lock("lent").release()
+                return (loan := client._worker.current_loan()) and loan.completed >= 2
+
+            wait_until(use_loan)
 
     def test_unknown_authority(self) -> None:
         with lockd.Client(tls=True) as client:
