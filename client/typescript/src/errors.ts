@@ -36,13 +36,10 @@ const KINDS = {
 /** Identifies the cause of a LockdError. The README describes each code. */
 export type ErrorCode = keyof typeof KINDS;
 
-/** The codes of ordinary outcomes. A stack trace would cost as much as their request. */
-const ORDINARY_CODES: readonly ErrorCode[] = ["not-acquired", "released"];
-
 /**
  * The base class for all client errors. An aborted call rejects with the reason of its signal
- * instead. If that reason is a TimeoutError, it gets a `kind`. An error with the code `not-acquired`
- * or `released` has no stack trace.
+ * instead. If that reason is a TimeoutError, it gets a `kind`. An error with the code `released`
+ * has no stack trace, because every release creates one as the reason of its signal.
  */
 export class LockdError extends Error {
   override name = "LockdError";
@@ -54,7 +51,7 @@ export class LockdError extends Error {
   constructor(code: ErrorCode, message: string, options?: ErrorOptions & { holder?: string }) {
     const { stackTraceLimit } = Error;
     // Unlike an assignment, Reflect.set does not throw if Error is frozen.
-    if (ORDINARY_CODES.includes(code)) Reflect.set(Error, "stackTraceLimit", 0);
+    if (code === "released") Reflect.set(Error, "stackTraceLimit", 0);
     super(message, options);
     Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
     this.code = code;

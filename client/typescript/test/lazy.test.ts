@@ -17,13 +17,14 @@ test("a lock whose signals are unused creates no signal", async (t) => {
   assert.equal(signal.mock.callCount(), 0);
 });
 
-test("a refusal and a release capture no stack trace", async (t) => {
+test("a release captures no stack trace, unlike a refusal", async (t) => {
   await using client = new Client({ ttl: TTL });
   const { stackTraceLimit } = Error;
   const lock = await client.lock(t.name);
   const refusal = await client.lock(t.name, { wait: 0 }).catch((error: Error) => error);
   await lock.release();
-  for (const error of [refusal, lock.signal.reason]) assert.equal(error.stack, `LockdError: ${error.message}`);
+  assert.equal(lock.signal.reason.stack, `LockdError: ${lock.signal.reason.message}`);
+  assert(refusal instanceof Error && refusal.stack?.includes("\n    at "));
   assert.equal(Error.stackTraceLimit, stackTraceLimit);
 });
 
