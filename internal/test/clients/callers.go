@@ -55,7 +55,7 @@ func burstIsServed(fx *fixture) {
 	burst := func(callers int) (cpuMicros float64) {
 		id := d.send(Request{Op: "burst", Name: "a", Count: callers})
 		if text == "" {
-			fx.awaitLastGrant("a")
+			d.awaitLastGrant(id, "a")
 		}
 		resp := d.wantSuccess(id)
 		checkEqual(fx, fmt.Sprintf("grants (first failure: %s)", resp.Kind), resp.Granted, callers)
@@ -78,17 +78,24 @@ func burstIsServed(fx *fixture) {
 		many/float64(callers), callers, few/float64(callers), many/few)
 }
 
-// awaitLastGrant returns when a lock has stopped changing hands. Each handover takes a commit, so a
-// long queue can outlast the time limit of one step.
-func (fx *fixture) awaitLastGrant(name string) {
-	fx.Helper()
-	for previous := uint64(0); ; {
-		time.Sleep(quietPeriod)
-		holders := fx.info(name).Holders
-		if len(holders) == 0 || holders[0].Token == previous {
-			return
+// awaitLastGrant waits for the response to a burst, for as long as the lock changes hands. Each
+// handover takes a commit, so a long queue can outlast the time limit of one step.
+func (d *driver) awaitLastGrant(id int, name string) {
+	d.fixture.Helper()
+	var newest uint64
+	for isDone := false; !isDone; {
+		previous := newest
+		d.fixture.await("the next grant of the burst", func() bool {
+			d.drain()
+			isDone = d.find(id, "") >= 0
+			for _, h := range d.fixture.info(name).Holders {
+				newest = h.Token
+			}
+			return isDone || newest != previous
+		})
+		if !isDone {
+			time.Sleep(quietPeriod)
 		}
-		previous = holders[0].Token
 	}
 }
 
