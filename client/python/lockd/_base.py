@@ -194,7 +194,7 @@ class BaseClient:
         return Feed(self._worker, cursor, lambda event: [event])
 
     def _observe(self, name: str) -> Feed[Holder | None]:
-        return Feed(self._worker, Cursor(_arguments.lock_name(name), current=True), LeaderTracker())
+        return Feed(self._worker, Cursor(_arguments.lock_name(name), current=True, waiters=False), LeaderTracker())
 
 
 async def _reject_delay(lease: LeaseRef, error: Rejected, engine: Engine) -> None:

@@ -49,7 +49,7 @@ def holders(name: str, liveness: bool) -> Query[list[Holder]]:
         info = read_lock_info(response, liveness)
         return [holder for holder in info.holders if not holder.ended] if info else []
 
-    return Query(wire.GET, _get_fields(name, wire.MAX_ENTRIES, liveness), read)
+    return Query(wire.GET, _get_fields(name, wire.MAX_ENTRIES, liveness, waiters=False), read)
 
 
 def _read_checks(response: Fields) -> list[TokenCheck]:
@@ -58,6 +58,6 @@ def _read_checks(response: Fields) -> list[TokenCheck]:
 
 
 def _get_fields(
-    name: str, limit: int, liveness: bool = False, stale: bool = False, lease: bytes = wire.NO_ID
+    name: str, limit: int, liveness: bool = False, stale: bool = False, lease: bytes = wire.NO_ID, waiters: bool = True
 ) -> Fields:
-    return [stale, name, limit, 0, 0, [wire.NO_ID, 0], lease, liveness]
+    return [stale, name, limit, 0, 0, [wire.NO_ID, 0], lease, liveness, not waiters]

@@ -49,8 +49,10 @@ class Revision(NamedTuple):
 class Cursor:
     """Tracks the position of a watch and converts messages to events."""
 
-    def __init__(self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None) -> None:
-        self._name, self._prefix = name, prefix
+    def __init__(
+        self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None, waiters: bool = True
+    ) -> None:
+        self._name, self._prefix, self._needs_waiters = name, prefix, waiters
         # True until the complete state has arrived. While it is true, each new connection requests
         # the state again.
         self._needs_state = current
@@ -59,7 +61,7 @@ class Cursor:
         wire.check_sendable(self.fields())
 
     def fields(self) -> Fields:
-        return [self._name, self._prefix, self._needs_state, *self._revision]
+        return [self._name, self._prefix, self._needs_state, *self._revision, not self._needs_waiters]
 
     def read(self, incarnation: bytes, kind: int, fields: Fields) -> Event | None:
         if kind == wire.REPLY and not self._revision.log_index and not self._needs_state:

@@ -291,7 +291,7 @@ export class Client implements AsyncDisposable {
 
   /** Returns the leader of an election, or undefined if there is no leader. */
   async leader(name: string, options?: GetOptions, ...extra: never[]): Promise<Holder | undefined> {
-    const info = await this.get(name, checkOptions(signatures.LEADER, options, extra));
+    const info = await this.#get(name, checkOptions(signatures.LEADER, options, extra), 1); // It is the only holder.
     return info?.holders.find(({ mode, retained }) => mode === "exclusive" && !retained);
   }
 
@@ -302,7 +302,8 @@ export class Client implements AsyncDisposable {
    */
   observe(name: string, options?: CallOptions, ...extra: never[]): AsyncGenerator<Holder | undefined, void> {
     const { signal } = checkOptions(signatures.OBSERVE, options, extra);
-    return leaders(this.watch(name, { signal, current: true }), () => this.get(name, { signal }));
+    const watcher = new Watcher(this.#context, name, { signal, current: true, omitWaiters: true });
+    return leaders(watcher.events(), () => this.#get(name, { signal }, 1));
   }
 
   /**
@@ -347,8 +348,12 @@ export class Client implements AsyncDisposable {
 
   /** Returns the holders and waiters of a lock, or undefined if it is not in use. */
   async get(name: string, options?: GetOptions, ...extra: never[]): Promise<LockInfo | undefined> {
-    const { signal, liveness = false } = checkOptions(signatures.GET, options, extra);
-    const request = liveness ? getRequestWithLiveness(checkName(name)) : getRequest(checkName(name));
+    return await this.#get(name, checkOptions(signatures.GET, options, extra));
+  }
+
+  /** Reads a lock with at most `limit` holders and as many waiters. */
+  async #get(name: string, { signal, liveness = false }: GetOptions, limit?: number): Promise<LockInfo | undefined> {
+    const request = (liveness ? getRequestWithLiveness : getRequest)(checkName(name), limit);
     return readLockInfo((await this.#context.request(Type.Get, request, signal)).fields, liveness);
   }
 

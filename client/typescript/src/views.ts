@@ -267,8 +267,8 @@ export function getRequest(name: string, limit = 1000): [boolean, string, number
   return [false, name, limit];
 }
 
-export function getRequestWithLiveness(name: string): Value[] {
-  return [...getRequest(name), 0, 0, [NO_ID, 0], NO_ID, true];
+export function getRequestWithLiveness(name: string, limit?: number): Value[] {
+  return [...getRequest(name, limit), 0, 0, [NO_ID, 0], NO_ID, true];
 }
 
 function activeHolders(reply: Fields): Fields[] {

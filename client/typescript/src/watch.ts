@@ -86,11 +86,16 @@ function parseRevision(text: string): Revision {
   return { incarnation: Buffer.from(incarnation, "hex"), index: Number(index), offset: Number(offset) };
 }
 
+interface WatcherOptions extends WatchOptions {
+  /** Lets the node omit the waiters and their events. */
+  omitWaiters?: boolean;
+}
+
 /** Watches locks on a dedicated connection, and resumes on another node after a failure. */
 export class Watcher {
   readonly #context: Context;
   readonly #name: string;
-  readonly #options: WatchOptions;
+  readonly #options: WatcherOptions;
   #revision: Revision;
   /**
    * True until the complete state has arrived. While it is true, each new connection requests the
@@ -102,7 +107,7 @@ export class Watcher {
   /** The wall-clock time at which cluster time was 0. */
   #epoch = 0;
 
-  constructor(context: Context, name: string, options: WatchOptions) {
+  constructor(context: Context, name: string, options: WatcherOptions) {
     this.#context = context;
     this.#name = options.prefix ? checkPrefix(name) : checkName(name);
     this.#options = options;
@@ -146,6 +151,7 @@ export class Watcher {
       incarnation,
       index,
       offset || MAX_OFFSET,
+      Boolean(this.#options.omitWaiters),
     ]);
     const slice = new TimeSlice(); // The application handles hundreds of events for each chunk.
     for (;;) {

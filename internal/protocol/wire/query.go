@@ -59,6 +59,8 @@ type Get struct {
 	Lease ID `optional:"true"`
 	// WithLiveness is true to request the liveness of each holder and waiter.
 	WithLiveness bool `optional:"true"`
+	// OmitWaiters is true if the client needs only the number of the waiters.
+	OmitWaiters bool `optional:"true"`
 }
 
 // Type returns [TypeGet].

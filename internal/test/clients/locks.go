@@ -5,8 +5,10 @@ package clients
 import (
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 func exclusive(fx *fixture) {
@@ -195,4 +197,27 @@ func errorNamesHolder(fx *fixture) {
 			checkEqual(fx, "the holder is in "+resp.Message, named, true)
 		}
 	}
+}
+
+// leaderReadsOmitCandidates checks that the cost of finding a leader does not grow with its queue.
+func leaderReadsOmitCandidates(fx *fixture) {
+	d := fx.connect(longTTL)
+	leader := fx.lockAsOther("a")
+	for range 3 {
+		fx.queueAsOther("a")
+	}
+	var received atomic.Int64
+	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+		if reply, ok := m.(*wire.LockReply); ok && len(reply.Lock.Waiters) > 1 {
+			received.Add(int64(len(reply.Lock.Waiters)))
+		}
+		if event, ok := m.(*wire.Changed); ok && event.Kind == client.EventWaiting {
+			received.Add(1)
+		}
+		return m
+	})
+	observer := d.send(Request{Op: "observe", Name: "a"})
+	checkEqual(fx, "observed leader", d.next(observer, "leader").Token, leader.Token())
+	checkEqual(fx, "leader", d.call(Request{Op: "leader", Name: "a"}).Token, leader.Token())
+	checkEqual(fx, "candidates received", received.Load(), 0)
 }

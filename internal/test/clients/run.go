@@ -99,6 +99,7 @@ var scenarios = []scenario{
 	{"break", 1, brokenHolds},
 	{"lease", 1, leaseOutlivesClient},
 	{"election", 1, election},
+	{"leader reads omit candidates", 1, leaderReadsOmitCandidates},
 	{"watch has no gaps", 1, watchHasNoGaps},
 	{"watch resyncs", 1, watchResyncs},
 	{"watch resumes during a resync", 1, watchResumesDuringResync},

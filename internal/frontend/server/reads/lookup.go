@@ -41,9 +41,13 @@ func checkTokens(t *locktable.Table, req *wire.CheckTokens) ([]locktypes.Check, 
 // precedence. If the request has a lease ID, only the valid leases with that ID are returned as
 // holders.
 func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.Lock, found bool) {
-	v, found := t.Lock(req.Name, int(min(req.MaxEntries, wire.MaxEntries)))
+	limit := int(min(req.MaxEntries, wire.MaxEntries))
+	v, found := t.LockHolders(req.Name, limit)
 	if !found {
 		return wire.Lock{}, false
+	}
+	if !req.OmitWaiters {
+		v.Waiters = t.Waiters(req.Name, limit)
 	}
 	lock = wire.Lock{
 		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue, 0)),
@@ -58,7 +62,7 @@ func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.
 	}
 	budget := page.Budget(page.MaxBytes)
 	// If a lock has exactly one holder, the lock table returns it even if MaxEntries is 0.
-	v.Holders = v.Holders[:min(len(v.Holders), int(min(req.MaxEntries, wire.MaxEntries)))]
+	v.Holders = v.Holders[:min(len(v.Holders), limit)]
 	for _, h := range v.Holders {
 		holder := toWireHolder(h)
 		holder.Retained = h.Retained

@@ -19,6 +19,11 @@ final class LeaderTracker implements Watcher.Converter<Optional<Leader>> {
     }
 
     @Override
+    public boolean needsWaiters() {
+        return false;
+    }
+
+    @Override
     public Optional<Optional<Leader>> convert(LockEvent event) throws InterruptedException {
         switch (event.kind()) {
             case RESYNC -> {

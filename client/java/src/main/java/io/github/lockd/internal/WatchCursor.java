@@ -16,18 +16,20 @@ import java.util.UUID;
 /** Tracks the position of a watch, so that it resumes on any node without a gap or a duplicate. */
 final class WatchCursor {
     private final Watch watch;
+    private final boolean needsWaiters;
     private Revision revision;
     /** Whether the current state has been requested or announced, and is not complete. */
     private boolean needsState;
 
-    WatchCursor(Watch watch) {
+    WatchCursor(Watch watch, boolean needsWaiters) {
         this.watch = watch;
+        this.needsWaiters = needsWaiters;
         revision = watch.revision().map(Revision::parse).orElse(new Revision(Ids.NONE, 0, 0));
         needsState = watch.hasCurrentState();
     }
 
     Request request() {
-        return Request.watch(watch.name(), watch.isPrefix(), needsState, revision);
+        return Request.watch(watch.name(), watch.isPrefix(), needsState, revision, needsWaiters);
     }
 
     /** Advances past a message from a node of the given incarnation, and returns its event. */

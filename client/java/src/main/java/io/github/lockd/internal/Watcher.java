@@ -60,7 +60,7 @@ final class Watcher<T> implements EventStream<T> {
         dialer = engine.transport.dialer();
         subject = "watch " + Text.quote(watch.name());
         trace = engine.telemetry.currentTrace();
-        cursor = new WatchCursor(watch);
+        cursor = new WatchCursor(watch, converter.needsWaiters());
     }
 
     void start() {
@@ -182,5 +182,10 @@ final class Watcher<T> implements EventStream<T> {
     /** Turns an event into an item of the stream, or into none. It runs on the stream's thread. */
     interface Converter<T> {
         Optional<T> convert(LockEvent event) throws InterruptedException;
+
+        /** Returns whether the items depend on the waiters of the lock. */
+        default boolean needsWaiters() {
+            return true;
+        }
     }
 }

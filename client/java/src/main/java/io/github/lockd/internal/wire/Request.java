@@ -181,8 +181,9 @@ public final class Request {
         return new Request(0x22, stale, prefix, after, limit);
     }
 
-    public static Request watch(String name, boolean prefix, boolean initialState, Revision after) {
-        return new Request(0x28, name, prefix, initialState, after.incarnation(), after.index(), after.position());
+    public static Request watch(String name, boolean prefix, boolean initialState, Revision after, boolean waiters) {
+        return new Request(
+                0x28, name, prefix, initialState, after.incarnation(), after.index(), after.position(), !waiters);
     }
 
     private static List<Object> options(WorkResult result, boolean lost) {
