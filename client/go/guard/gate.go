@@ -32,7 +32,7 @@ var errNoCluster = errors.New("guard: Gate.Valid is nil: use guard.Gate{Valid: c
 // [Holders].
 type Gate struct {
 	// Valid returns the subset of tokens that currently hold the lock. It is required, and is
-	// typically the ValidTokens method of a client.Client.
+	// typically the ValidTokens method of a client.Client. See Holders.Valid for its context.
 	Valid func(ctx context.Context, lock string, tokens []uint64) ([]uint64, error)
 
 	verifier verifier

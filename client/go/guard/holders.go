@@ -10,7 +10,7 @@ import (
 //
 // Holders verifies every request with a query that starts after the request has arrived. A cached
 // result would admit a stale token after another process has served the next holder. Concurrent
-// requests share a query, which has the context of one of them.
+// requests share a query.
 //
 // Holders is safe for concurrent use, and must not be copied after its first use.
 type Holders struct {
@@ -18,7 +18,8 @@ type Holders struct {
 	Lock string
 
 	// Valid returns the subset of tokens that currently hold the lock. It is typically the
-	// ValidTokens method of a client.Client.
+	// ValidTokens method of a client.Client. Its context has the deadline and the trace span of one
+	// caller, but no other values.
 	Valid func(ctx context.Context, lock string, tokens []uint64) ([]uint64, error)
 
 	verifier verifier

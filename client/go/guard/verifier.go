@@ -84,6 +84,7 @@ func (v *verifier) share(ctx context.Context, valid validFunc, lock string, toke
 		select {
 		case <-previous.done:
 		case <-time.After(maxQueryDelay):
+		case <-ctx.Done():
 		}
 	}
 	tokens := v.start(q)
@@ -132,7 +133,21 @@ func (v *verifier) finish(lock string, q *query) {
 	close(q.done)
 }
 
+// A queryContext hides the values of a caller's context. If they affected a shared query, such as by
+// selecting a tenant, the query could admit the token of another caller.
+type queryContext struct{ context.Context }
+
+// Value returns only a trace span, and the context by which package context finds the cause of a
+// cancellation.
+func (c queryContext) Value(key any) any {
+	switch v := c.Context.Value(key).(type) {
+	case interface{ IsRecording() bool }, context.Context:
+		return v
+	}
+	return nil
+}
+
 func sortedHolders(ctx context.Context, valid validFunc, lock string, tokens []uint64) ([]uint64, error) {
-	holders, err := valid(ctx, lock, tokens)
+	holders, err := valid(queryContext{ctx}, lock, tokens)
 	return slices.Sorted(slices.Values(holders)), err
 }

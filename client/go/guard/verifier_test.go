@@ -141,3 +141,26 @@ func TestStuckQueryDoesNotBlockLaterRequests(t *testing.T) {
 		}
 	})
 }
+
+// A span stands for a span of OpenTelemetry.
+type span struct{}
+
+func (span) IsRecording() bool { return true }
+
+func TestValidCannotDependOnTheCallerThatRunsIt(t *testing.T) {
+	type key string
+	ctx, cancel := context.WithCancelCause(t.Context())
+	ctx = context.WithValue(context.WithValue(ctx, key("tenant"), "a"), key("span"), span{})
+	errGone := errors.New("the caller has left")
+	h := &guard.Holders{Lock: "pool", Valid: func(ctx context.Context, _ string, _ []uint64) ([]uint64, error) {
+		if tenant, parent := ctx.Value(key("tenant")), ctx.Value(key("span")); tenant != nil || parent == nil {
+			t.Errorf("the context has the tenant %v and the span %v, want only a span", tenant, parent)
+		}
+		cancel(errGone)
+		<-ctx.Done()
+		return nil, context.Cause(ctx)
+	}}
+	if err := h.Admit(ctx, 1); !errors.Is(err, errGone) {
+		t.Errorf("Admit = %v, want the cause of its context", err)
+	}
+}
