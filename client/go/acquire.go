@@ -95,11 +95,7 @@ func (req *acquireRequest) init(c *Client, names []string, wait time.Duration, o
 	for _, opt := range opts {
 		opt(req)
 	}
-	err := req.validate(c)
-	if err == nil && len(opts) > 0 {
-		err = firstError(req.checkOptions(), req.validateJob())
-	}
-	if err != nil {
+	if err := req.validate(c, opts); err != nil {
 		name := ""
 		if len(names) > 0 {
 			name = names[0]
@@ -122,7 +118,7 @@ func (req *acquireRequest) init(c *Client, names []string, wait time.Duration, o
 	return nil
 }
 
-func (req *acquireRequest) validate(c *Client) error {
+func (req *acquireRequest) validate(c *Client, opts []Option) error {
 	names := req.msg.Names
 	if len(names) == 0 || len(names) > locktypes.MaxNames {
 		return fmt.Errorf("%w: got %d lock names, want 1 to %d", ErrInvalid, len(names), locktypes.MaxNames)
@@ -160,8 +156,10 @@ func (req *acquireRequest) validate(c *Client) error {
 		return tooLongError("value", len(req.msg.Value), locktypes.MaxValueLen)
 	case req.session != nil && req.session.c != c:
 		return fmt.Errorf("%w: the session passed to InSession belongs to another client", ErrInvalid)
+	case len(opts) == 0:
+		return nil
 	}
-	return nil
+	return firstError(req.checkOptions(), req.validateJob())
 }
 
 func tooLongError(field string, n, limit int) error {

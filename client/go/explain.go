@@ -96,7 +96,7 @@ func (c *Client) explain(ctx context.Context, name string, stale bool, opts []Op
 	for _, o := range opts {
 		o(req)
 	}
-	if err := req.validate(c); err != nil {
+	if err := req.validate(c, opts); err != nil {
 		return Explanation{}, &Error{Code: uint16(wire.Invalid), Op: opExplain, Name: name, Known: true, Err: err}
 	}
 	trace, sessionRef := encodeTrace(ctx), wire.Ref{}

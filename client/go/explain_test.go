@@ -43,5 +43,8 @@ func TestExplain(t *testing.T) {
 		if _, err := b.Explain(t.Context(), ""); err == nil {
 			t.Error("an empty name was accepted, want an error")
 		}
+		if _, err := b.Explain(t.Context(), "x", client.AnyItem(), client.Shared()); err == nil {
+			t.Error("conflicting options were accepted, want an error")
+		}
 	})
 }
