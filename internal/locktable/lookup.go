@@ -39,7 +39,7 @@ type Lease struct {
 }
 
 // LeasesByID returns the valid leases on a lock with this ID, oldest first. Unlike [Table.Lock],
-// it examines every holder. Leases granted before cluster version 5 can share an ID. For a pool, it
+// it has no limit. Leases granted before cluster version 5 can share an ID. For a pool, it
 // returns the lease on an item that the pool has granted.
 func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 	if h := t.poolLease(name, id); h != nil {

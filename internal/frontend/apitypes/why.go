@@ -46,9 +46,13 @@ func UnusuallyLong(e client.Explanation, h client.Holder) bool {
 		h.Since >= max(unusualHoldFactor*e.TypicalHold, minUnusualHold)
 }
 
+// AnyUnusuallyLong reports whether [UnusuallyLong] applies to any of the holders.
+func AnyUnusuallyLong(e client.Explanation, holders []client.Holder) bool {
+	return slices.ContainsFunc(holders, func(h client.Holder) bool { return UnusuallyLong(e, h) })
+}
+
 // NewExplanation converts an explanation to its JSON type.
 func NewExplanation(name string, e client.Explanation) Explanation {
-	isUnusuallyLong := func(h client.Holder) bool { return UnusuallyLong(e, h) }
 	return Explanation{
 		Name:          name,
 		Obstacle:      e.Obstacle.String(),
@@ -62,7 +66,7 @@ func NewExplanation(name string, e client.Explanation) Explanation {
 
 		TypicalHold:        Milliseconds(e.TypicalHold),
 		TypicalHoldSamples: e.TypicalHoldSamples,
-		UnusuallyLong:      slices.ContainsFunc(e.Lock.Holders, isUnusuallyLong),
+		UnusuallyLong:      AnyUnusuallyLong(e, e.Lock.Holders),
 	}
 }
 

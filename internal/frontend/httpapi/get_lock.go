@@ -57,5 +57,7 @@ func (req *request) readLock(ctx context.Context, stale bool) (lockResponse, err
 	if err != nil {
 		return lockResponse{}, err
 	}
-	return lockResponse{apitypes.NewLock(info), apitypes.NewExplanation(req.name, why)}, nil
+	explanation := apitypes.NewExplanation(req.name, why)
+	explanation.UnusuallyLong = apitypes.AnyUnusuallyLong(why, info.Holders) // why lists only the first
+	return lockResponse{apitypes.NewLock(info), explanation}, nil
 }

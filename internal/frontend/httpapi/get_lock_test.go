@@ -77,3 +77,35 @@ func TestExplanationListsFewEntries(t *testing.T) {
 		}
 	})
 }
+
+func TestUnusuallyLongCoversEveryHolder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t)
+		acquire := func() *client.Lease {
+			l, err := n.client.TryLease(t.Context(), "a", time.Hour, client.Slots(2))
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(100 * time.Millisecond)
+			return l
+		}
+		for range 4 {
+			if err := acquire().Release(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		finished := acquire()
+		acquire()
+		if err := finished.ReleaseAfter(t.Context(), time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		var body struct{ Why apitypes.Explanation }
+		resp := n.do("GET", "/v1/locks/a", "")
+		defer resp.Body.Close()
+		if err := json.NewDecoder(resp.Body).Decode(&body); err != nil || !body.Why.UnusuallyLong {
+			t.Errorf("got %+v, %v; want the second holder to be unusually long", body.Why, err)
+		}
+	})
+}

@@ -100,8 +100,8 @@ func (a *API) acquireInSession(ctx context.Context, req *request, params *acquir
 		return nil, err
 	}
 	g, isSettled, err := a.acquireOrFind(ctx, req, params, s)
-	if isSettled {
-		req.client.sessions.put(ctx, s, req.identity)
+	if isSettled && mayKeepSessions(req.identity) {
+		req.client.sessions.put(ctx, s)
 	} else {
 		closeSession(ctx, s)
 	}

@@ -285,7 +285,9 @@ func TestSpareSessionsAreClosed(t *testing.T) {
 				wg.Go(func() { b.mustAcquire(t, "n1", `"wait":"2s",`) })
 			}
 			wg.Wait()
-			time.Sleep(2 * time.Second)
+			if want > 0 { // under a quota, no session may outlast its request
+				time.Sleep(2 * time.Second)
+			}
 			got := -1 // without the holder's session
 			for _, err := range b.client.Sessions(t.Context()) {
 				if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // spareTimeout is the idle time after which a session is closed if its caller has another idle
-// session, or a quota that the session counts against.
+// session.
 const spareTimeout = time.Second
 
 // sessionPool keeps a caller's sessions between requests that each need a session of their own.
@@ -49,13 +49,18 @@ func (p *sessionPool) takeIdle() *client.Session {
 	return nil
 }
 
-// put keeps a session that has no pending request. The identity is nil without access rules.
-func (p *sessionPool) put(ctx context.Context, s *client.Session, identity *access.Identity) {
-	hasQuota := identity != nil && (identity.Quota.Sessions > 0 || identity.Quota.Connections > 0)
+// mayKeepSessions reports whether a caller's idle sessions cannot use up a quota, which its other
+// requests may need. The identity is nil without access rules.
+func mayKeepSessions(identity *access.Identity) bool {
+	return identity == nil || (identity.Quota.Sessions == 0 && identity.Quota.Connections == 0)
+}
+
+// put keeps a session that has no pending request.
+func (p *sessionPool) put(ctx context.Context, s *client.Session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	timeout := idleTimeout
-	if hasQuota || len(p.idle) > 0 {
+	if len(p.idle) > 0 {
 		timeout = spareTimeout
 	}
 	p.idle = append(p.idle, idleSession{s, time.AfterFunc(timeout, func() {

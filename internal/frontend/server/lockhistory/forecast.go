@@ -19,7 +19,7 @@ const maxForecastEntries = 100
 func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (f wire.Forecast) {
 	ahead := t.Ahead(req.Name, caller)
 	f.WaitersAhead = uint64(ahead)
-	v, _ := t.Lock(req.Name, 1)
+	v, _ := t.LockHolders(req.Name, 1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	endedHolds, _ := s.log.Holds(req.Name)
@@ -42,7 +42,7 @@ func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (
 		return f
 	}
 	if v.Held > len(v.Holders) {
-		v, _ = t.Lock(req.Name, v.Held)
+		v, _ = t.LockHolders(req.Name, v.Held)
 	}
 	for _, h := range v.Holders {
 		if h.Mode != req.Mode || h.Ended != locktable.NotEnded {
