@@ -78,7 +78,11 @@ class Renewal(NamedTuple):
 
 
 class Engine:
-    """Implements the operations of one client. Its methods must run in the worker's thread."""
+    """Implements the operations of one client.
+
+    Its methods must run in the worker's thread, except that a caller with a loan can build a
+    command with new_release, set_metadata and outcome_observer.
+    """
 
     def __init__(self, config: Config) -> None:
         self.config = config
@@ -376,7 +380,10 @@ class Engine:
                 if grant.has_lock_delay:
                     return  # the lease is left to expire, which applies the lock-delay
                 grant.report.expired = grant.adopted and not delay
-            await self.release_lease(LeaseRef.from_grant(grant), delay, grant.report)
+            ref = LeaseRef.from_grant(grant)
+            if delay:
+                self.record_delay_request(ref)
+            await self._release_lease(ref, delay, grant.report)
             return
         done: asyncio.Queue[Error | None] = asyncio.Queue()
         self.start_release(grant, done.put_nowait)
@@ -528,19 +535,19 @@ class Engine:
             grant.delay_requested = True
 
     async def release_lease(self, ref: LeaseRef, delay: int = 0, report: Report | None = None) -> None:
+        """Release a lease in a task that continues if the caller is canceled."""
         if delay:
             self.record_delay_request(ref)
+        with self._leases.ending(ref.id):  # the task starts later and may outlive this call
+            await self.background.run(self._release_lease(ref, delay, report))
+
+    async def _release_lease(self, ref: LeaseRef, delay: int, report: Report | None) -> None:
         options = report.options() if report else []
         fields = wire.with_options([*ref, delay] if delay or options else [*ref], options)
         call = _new_call(wire.RELEASE_LEASE_AFTER if delay else wire.RELEASE_LEASE, fields)
-
-        async def release() -> Reply:
-            with self._leases.ending(ref.id, call):
-                await _releases.wait_for_earlier()
-                return await self.transport.command(call)
-
-        with self._leases.ending(ref.id):  # the task starts later and may outlive this call
-            reply = await self.background.run(release())
+        with self._leases.ending(ref.id, call):
+            await _releases.wait_for_earlier()
+            reply = await self.transport.command(call)
         # After a retry, GONE means that an earlier attempt released the lease.
         if reply.outcome.code != wire.GONE or call.attempts == 1:
             check_outcome(ref.name, reply)

@@ -128,6 +128,7 @@ class Job(Generic[T]):
         self._start_with(call)
 
     def _start_with(self, call: Any) -> None:
+        """Like _start, for a request from new_call. It must reach the transport in any case."""
         raise NotImplementedError
 
     def _outcome(self) -> T:

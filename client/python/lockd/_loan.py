@@ -36,8 +36,9 @@ from .wire import Fields
 
 MAX_WAIT = 0.05  # the seconds after which a caller leaves its request to the engine
 # A loan costs system calls, and an adoption costs more than a change of thread. After a loan that
-# a call has ended too early to make up for that, the engine skips a growing number of loans.
-_MIN_EXCHANGES, _MAX_SKIPS = 2, 31
+# a call has ended too early to make up for that, the engine lends nothing for a growing number
+# of its iterations.
+_MIN_EXCHANGES, _MAX_SKIPS = 2, 127
 _FINAL_RESPONSES = wire.REPLY, wire.TOKENS_REPLY, wire.LOCK_REPLY
 _OWN_PACKAGES = __name__.partition(".")[0], "msgpack", "ssl"
 _ADOPTED = object()
@@ -228,7 +229,10 @@ class Lender:
 
     def sleep(self, poll: select.poll, milliseconds: int | None) -> list[tuple[int, int]]:
         """Call poll.poll, and lend the connection in the meantime."""
-        session = self._engine.current_session if milliseconds != 0 else None
+        if self._skips_left or milliseconds == 0:
+            self._skips_left = max(self._skips_left - 1, 0)
+            return poll.poll(milliseconds)
+        session = self._engine.current_session
         conn = self._connection_to_lend(session) if session else None
         if not session or not conn or not conn.direct:
             return poll.poll(milliseconds)
@@ -261,9 +265,6 @@ class Lender:
             return None
         # At exit, a disconnect ends the session.
         if self._engine.lifecycle.is_stopping or _threads.is_exiting():
-            return None
-        if self._skips_left:
-            self._skips_left -= 1
             return None
         return conn
 

@@ -1,7 +1,7 @@
 """The jobs that acquire and release a lock.
 
-In the common case, they send one command and complete in its callback. A task would cost more CPU
-time than all the rest of the request.
+In the common case, they send one command, on a loan or else with a callback. A task would cost more
+CPU time than all the rest of the request.
 """
 
 from __future__ import annotations
@@ -256,9 +256,13 @@ class AcquireJob(Job[Grant]):
             self.worker.engine.discard(self._future.result())
 
 
-async def _acquire(request: Request, engine: Engine) -> Grant:
-    if (wait := _telemetry.current_wait()) and not wait.has_span:
-        await _outbox.spans.flush_async()  # the request carries the ID of the span
+def _acquire(request: Request, engine: Engine) -> Coroutine[Any, Any, Grant]:
+    wait = _telemetry.current_wait()
+    return _acquire_with_span(request, engine) if wait and not wait.has_span else engine.acquire(request)
+
+
+async def _acquire_with_span(request: Request, engine: Engine) -> Grant:
+    await _outbox.spans.flush_async()  # the request carries the ID of the span
     return await engine.acquire(request)
 
 

@@ -274,7 +274,7 @@ def engine_context() -> contextvars.Context:
 
 
 def trace_context() -> bytes | None:
-    """Return the caller's span context in wire format, or None. Only the engine may call it."""
+    """Return the caller's span context in wire format, or None. It requires an engine_context."""
     origin = _origin.get()
     return origin.trace if origin else None
 
@@ -315,15 +315,20 @@ def start_hold(grant: Grant, wait: Wait | None) -> None:
             end = _clock.monotonic() - started_at, time.time_ns()
             recorder.run(_end_hold, recorder, grant, grant.shared_error(), grant.report.result, *end)
 
-    def on_end(ended: Future[Error]) -> None:
-        # A leader that yields keeps its hold. At exit, the providers have already shut down.
-        if not isinstance(ended.result(), Yielded) and not _threads.is_exiting():
-            record_end()
-
     recorder.run(start, context.get_current())
     grant.record_end = record_end
     if grant.lease == wire.NO_ID:  # a lease outlives its client, so only a release ends its span
-        grant.ended.add_done_callback(on_end)
+        grant.ended.add_done_callback(functools.partial(_handle_end, record_end))
+
+
+def _handle_end(record_end: Callable[[], None], ended: Future[Error]) -> None:
+    # A leader that yields keeps its hold. At exit, the providers have already shut down.
+    error = ended.result()
+    if isinstance(error, Yielded) or _threads.is_exiting():
+        return
+    # A release records the end after the callbacks, which an interrupt in the SDK would skip.
+    if isinstance(error, Lost) or _threads.is_own_thread():
+        record_end()
 
 
 def _end_hold(
