@@ -8,7 +8,11 @@ const (
 	fullBatchSize = 32
 	// maxBatchWait is the limit for each of a proposal's two waits: the wait for the previous batch
 	// to complete, and the wait for the callers of that batch to propose again.
-	maxBatchWait    = 5 * time.Millisecond
+	maxBatchWait = 5 * time.Millisecond
+	// callerTime extends the second wait for each caller beyond half a batch, because callers that
+	// share a CPU or a connection propose one after another. Extending it for smaller batches would
+	// delay proposals that arrive at random.
+	callerTime      = 100 * time.Microsecond
 	maxBackoffLevel = 12
 )
 
@@ -17,7 +21,8 @@ const (
 //
 // Callers often propose again as soon as they get a result. New proposals therefore wait until the
 // previous batch completes, and then until as many proposals have arrived as that batch had. The
-// second wait is limited to twice the latency of the previous batch. A single caller never waits.
+// second wait is limited to twice the latency of the previous batch, and is longer after a large
+// batch. A single caller never waits.
 //
 // The wait may time out because proposals arrive at random or network latency is high. The batcher
 // then skips the wait for an exponentially growing number of batches. Unrelated proposals that
@@ -61,5 +66,7 @@ func (b *batcher) batchStarted(now time.Duration) {
 // batchCompleted records that the previous batch has completed. expected is the number of proposals
 // that will be queued if all callers of that batch propose again.
 func (b *batcher) batchCompleted(now time.Duration, expected int) {
-	b.targetSize, b.deadline = min(expected, fullBatchSize), now+min(2*(now-b.startedAt), maxBatchWait)
+	b.targetSize = min(expected, fullBatchSize)
+	wait := 2*(now-b.startedAt) + time.Duration(max(b.targetSize-fullBatchSize/2, 0))*callerTime
+	b.deadline = now + min(wait, maxBatchWait)
 }

@@ -180,6 +180,24 @@ func TestCallersProposingInLoopShareOneWrite(t *testing.T) {
 	}
 }
 
+// TestCallersThatShareACPUShareOneWrite lets the callers of a batch propose again one after another,
+// which takes them longer than two writes.
+func TestCallersThatShareACPUShareOneWrite(t *testing.T) {
+	const callers = 30
+	var mu sync.Mutex
+	var busyUntil time.Time
+	work := func(*rand.Rand) time.Duration {
+		mu.Lock()
+		defer mu.Unlock()
+		pause := max(time.Until(busyUntil), 0) + 3*writeTime/callers
+		busyUntil = time.Now().Add(pause)
+		return pause
+	}
+	if batch, _ := measureBatching(t, callers, work); batch < callers-2 {
+		t.Errorf("batch size = %.1f, want about %d", batch, callers)
+	}
+}
+
 // TestRandomArrivalLatency bounds the latency at several arrival rates. With a disk that is always
 // busy, the mean latency is 1.5 writes even without a batching delay. The worst case is a rate that
 // barely fills a batch in time.
