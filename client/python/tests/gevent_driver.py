@@ -15,7 +15,7 @@ import importlib
 import sys
 import types
 import weakref
-from collections.abc import AsyncIterator, Callable, Generator
+from collections.abc import AsyncIterator, Callable, Generator, Iterable
 from typing import Any
 
 import gevent
@@ -28,22 +28,28 @@ import lockd
 GREENLETS: weakref.WeakKeyDictionary[object, tuple[Any, Any]] = weakref.WeakKeyDictionary()
 
 
-def greenlet_of_task() -> tuple[Any, Any]:
-    def serve() -> None:
-        for action in calls:
-            action()
+def serve(calls: Iterable[Callable[[], None]]) -> None:
+    """Run the calls of a queue until the next StopIteration."""
+    for action in calls:
+        action()
 
+
+def greenlet_of_task() -> tuple[Any, Any]:
     task = asyncio.current_task()
     assert task
     if task not in GREENLETS:
         calls = gevent.queue.Queue()
-        GREENLETS[task] = gevent.spawn(serve), calls
+        GREENLETS[task] = gevent.spawn(serve, calls), calls
         task.add_done_callback(lambda _: calls.put(StopIteration))
     return GREENLETS[task]
 
 
-async def call(function: Callable[..., Any], *args: object, **kwargs: object) -> Any:
-    """Call a blocking function in the task's greenlet. Cancellation kills the call."""
+async def call(function: Callable[..., Any], *args: object, opens_block: bool = False, **kwargs: object) -> Any:
+    """Call a blocking function in the task's greenlet. Cancellation kills the call.
+
+    A block encloses only the calls under the frame that has entered it. If the function opens a
+    block, that frame therefore serves the task's later calls.
+    """
     loop, finished, (greenlet, calls) = asyncio.get_running_loop(), asyncio.Event(), greenlet_of_task()
     results: list[Any] = []
 
@@ -53,6 +59,8 @@ async def call(function: Callable[..., Any], *args: object, **kwargs: object) ->
         except BaseException as error:
             results.append(error)
         loop.call_soon_threadsafe(finished.set)
+        if opens_block and not isinstance(results[0], BaseException):
+            serve(calls)
 
     calls.put(run)
     try:
@@ -137,9 +145,11 @@ class PendingLock(Adapter):
 
     async def __aenter__(self) -> Any:
         self.lock = await self
-        return await call(self.lock.target.__enter__)
+        return await call(self.lock.target.__enter__, opens_block=True)
 
     async def __aexit__(self, *error: object) -> None:
+        _, calls = greenlet_of_task()
+        calls.put(StopIteration)
         await self.lock.__aexit__(*error)
 
 
