@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import gc
 import itertools
-import logging
 import opcode
 import os
 import sys
@@ -30,15 +29,21 @@ from tests.support import TIMEOUT, ClientTest, count_waiters, wait_until
 
 _JOB_CODES = Job.result.__code__, Job.raw_result.__code__
 _LOAN_ERRORS = _loan._INTERRUPTED, _loan._BLOCKED
+# These instructions change only the frame's stack or position. Any code that they call has its own points.
+_INERT = "LOAD_", "PUSH_NULL", "PRECALL", "KW_NAMES", "BUILD_", "IS_OP", "COMPARE_OP", "TO_BOOL", "POP_JUMP_"
 
 
 class Interrupter:
-    """Calls handler before the n-th instruction or line of a job, as a signal would."""
+    """Calls handler before the n-th instruction or line of a job, as a signal would.
+
+    It omits an instruction that follows an inert one on its line, because the state is the same.
+    """
 
     def __init__(self, unit: str, n: int, handler: Callable[[], object]) -> None:
         self._unit, self._left, self._handler = unit, n, handler
         self._root: FrameType | None = None
         self._has_begun = self.has_fired = False
+        self._inert_line: tuple[int, int] | None = None  # the frame's ID and line, after an inert instruction
 
     def __enter__(self) -> Interrupter:
         sys._getframe().f_trace_opcodes = True  # Python 3.12 requires one such frame in advance
@@ -62,7 +67,7 @@ class Interrupter:
             frame.f_trace_opcodes = self._unit == "opcode"
         elif event == "return" and frame is self._root:
             self._root = None
-        elif event == self._unit and self._has_begun and not self._is_leaving(frame):
+        elif event == self._unit and self._has_begun and not self._is_leaving(frame) and self._is_new(frame):
             self._left -= 1
             if self._left == 0:
                 self.has_fired = True
@@ -71,7 +76,16 @@ class Interrupter:
 
     def _is_leaving(self, frame: FrameType) -> bool:
         """No try statement covers the return of a result to the application."""
-        return frame is self._root and opcode.opname[frame.f_code.co_code[frame.f_lasti]].startswith("RETURN")
+        return frame is self._root and next_instruction(frame).startswith("RETURN")
+
+    def _is_new(self, frame: FrameType) -> bool:
+        line, previous = (id(frame), frame.f_lineno), self._inert_line
+        self._inert_line = line if self._unit == "opcode" and next_instruction(frame).startswith(_INERT) else None
+        return line != previous
+
+
+def next_instruction(frame: FrameType) -> str:
+    return opcode.opname[frame.f_code.co_code[frame.f_lasti]]
 
 
 def wait_for_loan(client: lockd.Client | lockd.AsyncClient) -> _loan.Loan:
@@ -157,7 +171,7 @@ class ThreadTest(LoanTest):
             self.assertEqual(self.client.holders(self.name)[0].value, bytes(60_000))
 
     def test_commands_outnumber_the_window(self) -> None:
-        for _ in range(wire.WINDOW):
+        for _ in range(wire.WINDOW // 2 + 1):
             self.client.lock(self.name, wait=TIMEOUT).release()
 
     def test_grant_after_the_deadline_of_the_session_is_not_accepted(self) -> None:
@@ -242,8 +256,6 @@ class InterruptionTest(LoanTest):
             disconnect(conn, error)
 
         self.enter(mock.patch.object(self.client._worker.engine.transport, "_handle_disconnect", record_cause))
-        logging.getLogger("asyncio").disabled = True  # it logs the exception of a callback
-        self.addCleanup(setattr, logging.getLogger("asyncio"), "disabled", False)
 
     def every_point(self, unit: str, handler: Callable[[], object]) -> Iterator[Interrupter]:
         misses = 0  # a call takes fewer steps if the engine wakes first
@@ -311,8 +323,15 @@ class InterruptionTest(LoanTest):
         async def pair() -> None:
             await (await client.lock(self.name)).release()
 
+        def skip_delays(*_: object) -> None:
+            """Run the timers of an interrupted reader at once."""
+            while loan.reader and (reader := loan.reader()):
+                reader._timer.cancel()
+                reader._check()
+
         for interrupter in self.every_point("line", mock.Mock(side_effect=TimeoutError)):
             with contextlib.closing(asyncio.new_event_loop()) as loop:
-                wait_for_loan(client)
+                loan = wait_for_loan(client)
+                loop.set_exception_handler(skip_delays)
                 with contextlib.suppress(TimeoutError), interrupter:
                     loop.run_until_complete(pair())
