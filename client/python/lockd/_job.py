@@ -58,10 +58,12 @@ class Job(Generic[T]):
             _threads.stop_if_exiting()
             # A greenlet must let the others run while it waits.
             loan = None if "greenlet" in sys.modules and _green.current_mailbox() else self.worker.current_loan()
-            exchange = loan.send(self, _telemetry.engine_context()) if loan else None
-            if loan and exchange:
+            if loan and (exchange := loan.send(self, _telemetry.engine_context())):
                 loan.wait(exchange)
-            if not self._future.done() and not self._submit_and_wait(exchange):
+                self._reduce_patience(exchange)
+            if not loan or not self._future.done():
+                self._submit()
+            if not _threads.wait(self._future, self._patience):
                 if _threads.must_not_wait():  # as after a timeout, a release continues
                     raise Unavailable("a finalizer cannot wait for a response on a thread of lockd")
                 if self._patience is not None and not self.worker.inherited:
@@ -73,10 +75,6 @@ class Job(Generic[T]):
         except BaseException:
             self._abandon()
             raise
-
-    def _submit_and_wait(self, exchange: Exchange | None) -> bool:
-        self._submit()
-        return _threads.wait(self._future, self._patience_after(exchange))
 
     async def async_result(self) -> T:
         async with YieldOnError():
@@ -91,13 +89,14 @@ class Job(Generic[T]):
             if _threads.is_exiting():
                 await _threads.stop_task_if_exiting()
             loan = self.worker.current_loan()
-            exchange = loan.send(self, _telemetry.engine_context()) if loan else None
-            woken = wait_on_loan(loan, exchange) if loan and exchange else None
-            if woken:
-                await woken
+            woken = None
+            if loan and (exchange := loan.send(self, _telemetry.engine_context())):
+                if woken := wait_on_loan(loan, exchange):
+                    await woken
+                self._reduce_patience(exchange)
             if not woken or not self._future.done():
                 self._submit()
-                if not await wait_for_future(self._future, self._patience_after(exchange)):
+                if not await wait_for_future(self._future, self._patience):
                     return self._stop_waiting()
             grant = self._finish()
             if _outbox.has_telemetry():
@@ -109,10 +108,9 @@ class Job(Generic[T]):
             self._abandon()
             raise
 
-    def _patience_after(self, exchange: Exchange | None) -> float | None:
-        if exchange and self._patience:
-            return max(self._patience - (wire.now() - exchange.sent) / wire.SECOND, 0)
-        return self._patience
+    def _reduce_patience(self, exchange: Exchange) -> None:
+        if self._patience:
+            self._patience = max(self._patience - (wire.now() - exchange.sent) / wire.SECOND, 0)
 
     def new_call(self, session: SessionState) -> Call | None:
         return None

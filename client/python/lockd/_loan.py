@@ -36,9 +36,9 @@ from .wire import Fields
 
 MAX_WAIT = 0.05  # the seconds after which a caller leaves its request to the engine
 # A loan costs system calls, and an adoption costs more than a change of thread. After a loan that
-# a call has ended too early to make up for that, the engine lends nothing for a growing number
-# of its iterations.
-_MIN_EXCHANGES, _MAX_SKIPS = 2, 127
+# a call has ended too early to make up for that, the engine lends nothing for a number of its
+# iterations. Each such loan doubles that number, and every _MIN_EXCHANGES of a loan halve it.
+_MIN_EXCHANGES, _MAX_SKIPS = 2, 1023
 _FINAL_RESPONSES = wire.REPLY, wire.TOKENS_REPLY, wire.LOCK_REPLY
 _OWN_PACKAGES = __name__.partition(".")[0], "msgpack", "ssl"
 _ADOPTED = object()
@@ -229,8 +229,10 @@ class Lender:
 
     def sleep(self, poll: select.poll, milliseconds: int | None) -> list[tuple[int, int]]:
         """Call poll.poll, and lend the connection in the meantime."""
-        if self._skips_left or milliseconds == 0:
-            self._skips_left = max(self._skips_left - 1, 0)
+        if milliseconds == 0:
+            return poll.poll(0)
+        if self._skips_left:
+            self._skips_left -= 1
             return poll.poll(milliseconds)
         session = self._engine.current_session
         conn = self._connection_to_lend(session) if session else None
@@ -251,8 +253,8 @@ class Lender:
         poll.modify(descriptor, select.POLLIN)
         has_adopted = loan.recall(self._engine.config.response_timeout)
         if loan.completed >= _MIN_EXCHANGES:
-            self._skips = 0
-        elif has_adopted or (self._inbox and not loan.completed):
+            self._skips >>= loan.completed // _MIN_EXCHANGES
+        elif has_adopted or self._inbox:
             self._skips_left, self._skips = self._skips, min(2 * self._skips + 1, _MAX_SKIPS)
         return [(descriptor, select.POLLIN) if fd == gate.fileno() else (fd, flags) for fd, flags in events]
 
