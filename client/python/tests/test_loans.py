@@ -29,7 +29,7 @@ from tests.support import TIMEOUT, ClientTest, count_waiters, wait_until
 
 _JOB_CODES = Job.result.__code__, Job.raw_result.__code__
 _LOAN_ERRORS = _loan._INTERRUPTED, _loan._BLOCKED
-# These instructions change only the frame's stack or position. Any code that they call has its own points.
+# These change only the frame's stack or position. Any code that they call has its own points.
 _INERT = "LOAD_", "PUSH_NULL", "PRECALL", "KW_NAMES", "BUILD_", "IS_OP", "COMPARE_OP", "TO_BOOL", "POP_JUMP_"
 
 
