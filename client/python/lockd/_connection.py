@@ -8,6 +8,7 @@ from typing import Any, Protocol, cast
 
 from . import wire
 from ._direct_io import DirectIO
+from ._loop import Loop
 from ._messages import DiskStalled, Goodbye, Nodes, decode
 from .errors import Rejected, error_for_code
 from .wire import Fields
@@ -41,6 +42,7 @@ class Connection(asyncio.BufferedProtocol):
         self.received_at = 0  # time at which data last arrived
         self.socket: Any = None
         self.direct: DirectIO | None = None  # for the callers to which the connection is lent
+        self.loop: Loop | None = None  # set if the event loop can collect output
         self._owner, self._pack = owner, wire.new_packer()
         self._chunk, self._received = memoryview(bytearray(_READ_SIZE)), bytearray()
         self._is_abandoned = False  # whether a borrower may have lost a part of the stream
@@ -59,7 +61,13 @@ class Connection(asyncio.BufferedProtocol):
     def send(self, kind: int, fields: Fields, write: Callable[[bytes], None] | None = None) -> None:
         if not self._transport.is_closing():
             body = self._pack(fields)
-            (write or self._transport.write)(wire.HEADER.pack(len(body) + 1, kind) + body)
+            frame = wire.HEADER.pack(len(body) + 1, kind) + body
+            if write:
+                write(frame)
+            elif not self.loop or (output := self.loop.output) is None:
+                self._transport.write(frame)
+            else:
+                output.setdefault(self._transport, bytearray()).extend(frame)
 
     def unread(self, data: bytes) -> None:
         """Keep data that a borrower has read, until resume delivers it."""
@@ -104,6 +112,8 @@ class Connection(asyncio.BufferedProtocol):
     def close(self) -> None:
         if self in self._owner.connections:
             self._owner.connections.remove(self)
+            if self.loop:
+                self.loop.flush()
             self._transport.abort()
 
     # The event loop calls the next four methods.

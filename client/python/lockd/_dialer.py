@@ -314,6 +314,7 @@ class Dialer:
             loop = asyncio.get_running_loop()
             transport, _ = await loop.create_connection(lambda: conn, sock=sock, ssl=tls, server_hostname=server_name)
             conn.direct = bypass(sock, transport)
+            conn.loop = loop if isinstance(loop, Loop) else None
 
         try:
             await asyncio.wait_for(open_transport(), _CONNECT_TIMEOUT)

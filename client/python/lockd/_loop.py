@@ -27,9 +27,14 @@ else:
 
 T = TypeVar("T")
 
+_WAKEUP = (1).to_bytes(8, sys.byteorder)  # an eventfd adds this number to its counter
+
 
 class _Pipe:
-    """A non-blocking pipe. It closes with its last reference, and so never during a write."""
+    """A non-blocking pipe. It closes with its last reference, and so never during a write.
+
+    On Linux, it is an eventfd. That never fills up, so the loop saves the system call to read it.
+    """
 
     reader: io.RawIOBase
     writer: io.RawIOBase
@@ -39,6 +44,8 @@ class _Pipe:
             reader, writer = _green.native_socketpair()
             with reader, writer:  # the files keep the sockets open
                 self.reader, self.writer = reader.makefile("rb", 0), writer.makefile("wb", 0)
+        elif hasattr(os, "eventfd") and _green.original("select", "epoll"):
+            self.reader = self.writer = io.FileIO(os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK), "r+")
         else:
             read_fd, write_fd = os.pipe()
             os.set_blocking(read_fd, False)
@@ -58,9 +65,15 @@ class Loop(NativeLoop):
     def __init__(self, timers: Timers) -> None:
         self.timers = timers
         self.inbox: collections.deque[tuple[Callable[[], object], contextvars.Context]] = collections.deque()
+        # While posted actions run, the data that they send. One write is much cheaper than several.
+        self.output: dict[asyncio.Transport, bytearray] | None = None
+        self._wakeups: list[None] = []  # one item for each wakeup since the inbox was last read
         super().__init__()
         self._wakeup: _Pipe | None = _Pipe()
-        self.add_reader(self._wakeup.reader.fileno(), self._read_inbox)
+        if self._wakeup.reader is self._wakeup.writer:
+            self.add_edge_reader(self._wakeup.reader.fileno(), self._read_inbox)
+        else:
+            self.add_reader(self._wakeup.reader.fileno(), self._read_pipe)
         self.set_debug(False)  # debug mode calls the application's log handlers
 
     def close(self) -> None:
@@ -81,23 +94,42 @@ class Loop(NativeLoop):
 
     def wake(self) -> None:
         """Run the posted actions soon. That is faster than call_soon_threadsafe."""
-        if wakeup := self._wakeup:
-            wakeup.writer.write(b"\0")  # does nothing if the pipe is full
+        wakeups = self._wakeups
+        if not wakeups and (wakeup := self._wakeup):
+            wakeup.writer.write(_WAKEUP)  # does nothing if the pipe is full
+            wakeups.append(None)  # after the write, because a signal handler can block this caller
 
     def recover_wakeup(self) -> None:
         """Like wake, for a caller whose wakeup may have been interrupted."""
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self.call_soon_threadsafe(self._read_inbox, context=contextvars.Context())
 
-    def _read_inbox(self) -> None:
+    def _read_pipe(self) -> None:
         assert self._wakeup
-        self._wakeup.reader.read(256)
-        for _ in range(len(self.inbox)):  # a later action has its own wakeup
-            action, context = self.inbox.popleft()
-            try:
-                context.run(action)
-            except Exception as error:
-                self.call_exception_handler({"message": "a posted action failed", "exception": error})
+        self._wakeup.reader.read(256 * len(_WAKEUP))
+        self._read_inbox()
+
+    def _read_inbox(self) -> None:
+        self._wakeups = []
+        count = len(self.inbox)  # a later action has its own wakeup
+        self.output = {} if count > 1 else None
+        try:
+            for _ in range(count):
+                action, context = self.inbox.popleft()
+                try:
+                    context.run(action)
+                except Exception as error:
+                    self.call_exception_handler({"message": "a posted action failed", "exception": error})
+        finally:
+            if count > 1:
+                self.flush()
+
+    def flush(self) -> None:
+        """Write the collected output, and stop collecting."""
+        output, self.output = self.output or {}, None
+        for transport, data in output.items():
+            if not transport.is_closing():
+                transport.write(data)
 
 
 def running_timers() -> Timers:

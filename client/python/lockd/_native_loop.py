@@ -18,6 +18,7 @@ from typing import Any
 from . import _green
 
 _MAX_EVENTS = 64  # in one iteration
+_EPOLLET = 1 << 31  # gevent and eventlet can remove it from select
 # Calls poll.poll with a timeout in milliseconds, and returns the events.
 Sleep = Callable[["select.poll", "int | None"], list[tuple[int, int]]]
 
@@ -104,6 +105,12 @@ class NativeLoop(asyncio.SelectorEventLoop):
         """Replace the function that waits for events, if the system has poll."""
         if self._poll_selector:
             self._poll_selector.sleep = sleep
+
+    def add_edge_reader(self, fd: int, callback: Callable[[], None]) -> None:
+        """Like add_reader, but call back only after new data has arrived. It requires epoll."""
+        assert self._poll_selector
+        self.add_reader(fd, callback)
+        self._poll_selector._poll.modify(fd, select.POLLIN | _EPOLLET)
 
     def _make_self_pipe(self) -> None:
         """Replace asyncio's method, whose sockets would belong to the hub of the caller."""

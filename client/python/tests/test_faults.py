@@ -365,7 +365,7 @@ class LockJobTest(ClientTest):
         def write_late(data: bytes) -> None:
             write(data)
             wait_until(runner._stopped.done)
-            self.assertEqual(write(data), 1)
+            self.assertEqual(write(data), len(data))
 
         runner._loop._wakeup.writer = mock.Mock(write=write_late, close=runner._loop._wakeup.writer.close)
         self.client.close()

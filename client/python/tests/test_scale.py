@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import sys
+import threading
 import unittest
 from collections.abc import Callable
 from typing import Any
@@ -10,7 +12,7 @@ from unittest import mock
 
 from lockd import wire
 from lockd._expiries import Expiries, Watched
-from tests.support import TIMEOUT, ClientTest
+from tests.support import TIMEOUT, ClientTest, wait_until
 
 HOLDS = 500
 
@@ -44,6 +46,27 @@ class ScaleTest(ClientTest):
         self.assertLess(self.count_lines(break_holds), before + HOLDS)
         for hold in holds:
             hold.release()
+
+    def test_burst_shares_one_wakeup_and_one_write(self) -> None:
+        worker, is_blocked, resume = self.client._worker, threading.Event(), threading.Event()
+        holds = [self.client.lock(f"{self.name}/{n}") for n in range(10)]
+        assert worker._runner._loop and worker._runner._loop._wakeup
+        pipe, (conn,) = worker._runner._loop._wakeup, worker.engine.transport.connections
+
+        def block() -> None:
+            is_blocked.set()
+            resume.wait(TIMEOUT)
+
+        worker.call_soon(block)
+        self.assertTrue(is_blocked.wait(TIMEOUT))
+        with mock.patch.object(pipe, "writer", wraps=pipe.writer) as writer:
+            for hold in holds:
+                worker.call_soon(functools.partial(worker.engine.start_release, hold._grant, lambda _: None))
+        with mock.patch.object(conn, "_transport", wraps=conn._transport) as transport:
+            resume.set()
+            wait_until(lambda: not self.other.holders(holds[-1].names[0]))
+        writes = [call for call in transport.write.call_args_list if self.name.encode() in call.args[0]]
+        self.assertEqual((writer.write.call_count, len(writes)), (1, 1))
 
 
 class ExpiriesTest(unittest.TestCase):
