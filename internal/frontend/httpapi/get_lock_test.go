@@ -103,8 +103,9 @@ func TestUnusuallyLongCoversEveryHolder(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		var body struct{ Why apitypes.Explanation }
 		resp := n.do("GET", "/v1/locks/a", "")
-		defer resp.Body.Close()
-		if err := json.NewDecoder(resp.Body).Decode(&body); err != nil || !body.Why.UnusuallyLong {
+		err := json.NewDecoder(resp.Body).Decode(&body)
+		_ = resp.Body.Close()
+		if err != nil || !body.Why.UnusuallyLong {
 			t.Errorf("got %+v, %v; want the second holder to be unusually long", body.Why, err)
 		}
 	})
