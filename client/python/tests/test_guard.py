@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import hashlib
 import io
 import os
@@ -22,6 +23,7 @@ from urllib.response import addinfourl
 
 import lockd
 from lockd import guard
+from lockd.guard import _verifier
 from tests.support import TIMEOUT, wait_until
 
 
@@ -225,7 +227,30 @@ class PausedCluster:
         return valid
 
 
-@mock.patch.multiple("lockd.guard._verifier", _MAX_DELAY=TIMEOUT, _MAX_SHARED_WAIT=TIMEOUT)
+class WrappedClientTest(unittest.IsolatedAsyncioTestCase):
+    async def test_each_query_runs_in_the_context_of_its_caller(self) -> None:
+        tenant = contextvars.ContextVar[int]("tenant")
+
+        class Tenants:
+            async def valid_tokens(self, name: str, tokens: Iterable[int]) -> list[int]:
+                await asyncio.sleep(0)
+                return [token for token in tokens if token == tenant.get()]
+
+        holders = guard.AsyncHolders(Tenants(), "pool")
+
+        async def admit(caller: int, token: int) -> None:
+            tenant.set(caller)
+            await holders.admit(token)
+
+        results = await asyncio.gather(admit(1, 1), admit(1, 1), admit(2, 2), admit(2, 1), return_exceptions=True)
+        self.assertEqual([result and type(result) for result in results], [None, None, None, guard.StaleToken])
+
+    def test_queries_of_the_clients_are_shared(self) -> None:
+        for client in lockd.Client(), lockd.AsyncClient():
+            self.assertTrue(_verifier._is_shareable(client))
+
+
+@mock.patch.multiple(_verifier, _MAX_DELAY=TIMEOUT, _MAX_SHARED_WAIT=TIMEOUT, _is_shareable=lambda _: True)
 class SharedQueryTest(unittest.IsolatedAsyncioTestCase):
     async def admit_during_a_query(self) -> list[asyncio.Future[None]]:
         """Admit token 1, and during its query the stale token 1, the new token 3 and token 2."""

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Iterator
 from typing import Protocol
 
 from .. import _threads
+from .._async import AsyncClient
+from .._blocking import Client
 from .._loop import wait_for_future
 from ._token import StaleToken
 
@@ -49,16 +51,24 @@ class SharedQueries:
 
     def verify(self, client: BlockingVerifier, name: str, token: int) -> None:
         """Raise StaleToken unless the token holds the lock at some time during the call."""
+        valid = self._share(client, name, token) if _is_shareable(client) else None
+        _check_held(name, token, client.valid_tokens(name, [token]) if valid is None else valid)
+
+    def _share(self, client: BlockingVerifier, name: str, token: int) -> set[int] | None:
         with self._joined(name, token) as (query, previous):
-            if query is previous:
+            if query is previous:  # another caller runs it
                 _threads.wait(query.done, _MAX_SHARED_WAIT)
             else:
                 if previous:
                     _threads.wait(previous.done, _MAX_DELAY)
                 query.valid = set(client.valid_tokens(name, self._start(query)))
-        _check_held(name, token, client.valid_tokens(name, [token]) if query.valid is None else query.valid)
+        return query.valid
 
     async def verify_async(self, client: AsyncVerifier, name: str, token: int) -> None:
+        valid = await self._share_async(client, name, token) if _is_shareable(client) else None
+        _check_held(name, token, await client.valid_tokens(name, [token]) if valid is None else valid)
+
+    async def _share_async(self, client: AsyncVerifier, name: str, token: int) -> set[int] | None:
         with self._joined(name, token) as (query, previous):
             if query is previous:
                 await wait_for_future(query.done, _MAX_SHARED_WAIT)
@@ -66,7 +76,7 @@ class SharedQueries:
                 if previous:
                     await wait_for_future(previous.done, _MAX_DELAY)
                 query.valid = set(await client.valid_tokens(name, self._start(query)))
-        _check_held(name, token, await client.valid_tokens(name, [token]) if query.valid is None else query.valid)
+        return query.valid
 
     @contextlib.contextmanager
     def _joined(self, name: str, token: int) -> Iterator[tuple[_Query, _Query | None]]:
@@ -92,6 +102,11 @@ class SharedQueries:
         with self._mutex:
             query.has_started = True
             return list(query.tokens)
+
+
+def _is_shareable(client: BlockingVerifier | AsyncVerifier) -> bool:
+    """Return False for a wrapper, whose result may depend on the caller, such as on its tenant."""
+    return getattr(client.valid_tokens, "__func__", None) in (Client.valid_tokens, AsyncClient.valid_tokens)
 
 
 def _check_held(name: str, token: int, valid: Iterable[int]) -> None:
