@@ -118,11 +118,12 @@ class Lock(BaseLock):
         be child processes, the exit gives the callbacks of running blocks one second. A callback
         that calls os._exit in that time replaces the exit status.
 
-        Unlike check, which is always on time, the callback and wait_ended can be late:
+        The callback and wait_ended can be late, whereas check always detects an expiry on time:
 
         - By seconds, if thousands of holds end at once or busy threads compete for the GIL.
         - By up to 0.5 seconds after the process resumes, or native code releases the GIL.
         - By up to 1.5 seconds if a signal handler or an event loop blocks during another call.
+          That also delays check after a break with now, which does not wait for the expiry.
         - While a finalizer blocks one of the client's threads, or a greenlet blocks its hub.
         - If no thread can be started, because callbacks then run one at a time.
         """

@@ -19,6 +19,10 @@ _READ_SIZE = 1 << 15
 _HEADER_SIZE = wire.HEADER.size
 
 
+class Abandoned(ConnectionError):
+    """The client has closed a working connection, because a borrower left its stream in doubt."""
+
+
 class Owner(Protocol):
     """The part of a Dialer that its connections use."""
 

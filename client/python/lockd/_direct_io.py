@@ -11,6 +11,26 @@ MAX_WRITE = 4096  # bytes; the send buffer of an idle socket has room for them
 _READ_SIZE = 1 << 15
 
 
+class Transfer:
+    """The data of one request and its response, which stays exact if an exception interrupts it.
+
+    A signal handler usually runs just after a system call. A result that list.extend takes from map
+    is stored before that, because both are native code.
+    """
+
+    __slots__ = ("is_in_doubt", "received", "size", "written")
+
+    def __init__(self) -> None:
+        self.size = 0  # the number of bytes to write
+        self.written: list[int] = []  # the result of send
+        self.received: list[bytes] = []
+        self.is_in_doubt = False  # set while TLS has data that the other fields do not show
+
+    def is_torn(self) -> bool:
+        """Return whether the stream cannot be continued."""
+        return self.is_in_doubt or (bool(self.written) and self.written[0] < self.size)
+
+
 class DirectIO:
     """Bypasses a plaintext transport. After an OSError, the connection is unusable."""
 
@@ -21,19 +41,20 @@ class DirectIO:
         """Return whether the transport is open and has no buffered data."""
         return not self._transport.is_closing() and not self._transport.get_write_buffer_size()
 
-    def write(self, data: bytes) -> None:
-        if self.socket.send(data) < len(data):
+    def write(self, data: bytes, transfer: Transfer) -> None:
+        transfer.size = len(data)
+        transfer.written.extend(map(self.socket.send, (data,)))
+        if transfer.written[0] < transfer.size:
             raise ConnectionError("the send buffer is full")
 
-    def read(self) -> bytes:
-        """Return the data that has arrived, which may be empty."""
+    def read(self, transfer: Transfer) -> None:
+        """Add the data that has arrived to the transfer, as at most one item."""
         try:
-            data = self.socket.recv(_READ_SIZE)
+            transfer.received.extend(map(self.socket.recv, (_READ_SIZE,)))
         except BlockingIOError:
-            return b""
-        if not data:
+            return
+        if not transfer.received[-1]:
             raise ConnectionResetError("connection closed")
-        return data
 
 
 class _DirectTLS(DirectIO):
@@ -51,12 +72,21 @@ class _DirectTLS(DirectIO):
         is_buffered = self._backlog or self._outgoing.pending or self._incoming.pending or self._tls.pending()
         return not is_buffered and super().is_idle()
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes, transfer: Transfer) -> None:
+        transfer.is_in_doubt = True
         self._tls.write(data)
-        super().write(self._outgoing.read())
+        super().write(self._outgoing.read(), transfer)
+        transfer.is_in_doubt = False
 
-    def read(self) -> bytes:
-        self._incoming.write(super().read())
+    def read(self, transfer: Transfer) -> None:
+        transfer.is_in_doubt = True
+        super().read(transfer)
+        if transfer.received:
+            self._incoming.write(transfer.received[0])
+            transfer.received[0] = self._decrypt()
+        transfer.is_in_doubt = False
+
+    def _decrypt(self) -> bytes:
         data = b""
         while self._incoming.pending or self._tls.pending():
             try:

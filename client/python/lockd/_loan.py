@@ -5,10 +5,14 @@ whenever it wakes, and adopts an unanswered request as if it had just sent it. T
 engine for anything but a prompt and final response, so only the engine has timers and retries.
 
 A signal handler or a finalizer can raise an exception, block, or call the client between any two
-instructions of a caller. The engine therefore never depends on a caller's progress:
+instructions of a caller. These rules limit the effect on the engine:
 
 - A caller changes only the loan and the connection's stream, and holds the loan's lock for that.
-  If it keeps the lock, the engine replaces the connection and repeats the request.
+  The engine waits for that lock for up to the response timeout, and handles nothing meanwhile. It
+  then replaces the connection and repeats the request. It does so at once if the thread that holds
+  the lock calls the client again.
+- After an exception, the engine continues the stream from the caller's Transfer. It replaces the
+  connection only if the exception has interrupted TLS.
 - One atomic operation decides whether the caller or the engine completes a job. Both can then
   record the caller's result, in any order.
 """
@@ -21,18 +25,20 @@ import select
 import socket
 import traceback
 import weakref
-from collections.abc import Sized
-from typing import Any, Protocol
+from collections.abc import Callable, Sized
+from typing import Any, Protocol, TypeVar
 
 from . import _direct_io, _green, _threads, wire
 from ._commands import Command
-from ._connection import CONNECTION_ERRORS, Connection, split_frame
+from ._connection import CONNECTION_ERRORS, Abandoned, Connection, split_frame
 from ._engine import Engine
 from ._messages import Reply, decode_reply
 from ._session_state import SessionState
 from ._transport import Call
 from ._window import Position
 from .wire import Fields
+
+T = TypeVar("T")
 
 MAX_WAIT = 0.05  # the seconds after which a caller leaves its request to the engine
 # A loan costs system calls, and an adoption costs more than a change of thread. After a loan that
@@ -61,7 +67,7 @@ class Borrower(Protocol):
         """Start the job with the request from new_call. Only the engine calls it."""
 
 
-class Exchange:
+class Exchange(_direct_io.Transfer):
     """A request that a caller has sent."""
 
     __slots__ = ("after", "call", "context", "id", "job", "outcome", "sent")
@@ -69,6 +75,7 @@ class Exchange:
     def __init__(
         self, job: Borrower, call: Call, request_id: int, context: contextvars.Context, after: Position
     ) -> None:
+        _direct_io.Transfer.__init__(self)
         self.job, self.call, self.context = job, call, context
         self.id, self.sent = request_id, wire.now()
         self.after = after  # the position of the window once the request has its response
@@ -82,7 +89,8 @@ class Loan:
     reader: weakref.ref[Any] | None = None  # waits for responses in an application's event loop
     _arrivals: select.epoll | None = None
     _pending: Exchange | None = None
-    _failure = ""  # why the connection is unusable; a caller sets it while the stream is in doubt
+    _failure: ConnectionError | None = None  # why the connection is unusable
+    _has_given_way = False  # whether a caller has lost the lock, and can still use the stream
     _is_over = False  # whether only the engine may continue
 
     def __init__(self, session: SessionState, conn: Connection, gate: select.epoll, inbox: Sized) -> None:
@@ -90,7 +98,7 @@ class Loan:
         self._session, self._conn, self._io, self._gate, self._inbox = session, conn, conn.direct, gate, inbox
         self._descriptor = conn.direct.socket.fileno()
         self._position = session.window.position()
-        self._lock = _threads.new_lock()
+        self._lock: Any = _threads.new_mutex()  # unlike a plain lock, it records its owner
 
     @property
     def arrivals(self) -> select.epoll:
@@ -100,20 +108,40 @@ class Loan:
 
     def send(self, job: Borrower, context: contextvars.Context) -> Exchange | None:
         """Send the request of a job. If the result is None, the caller must submit the job."""
-        if self._pending or self._inbox or not self._lock.acquire(False):  # posted actions go first
+        if self._pending or self._inbox:  # posted actions go first
             return None
-        exchange = None
+        return self._with_lock(self._send, job, context)
+
+    def _with_lock(self, action: Callable[..., T], *arguments: object) -> T | None:
+        """Run action, unless the loan is in use or has ended."""
+        if self._lock._is_owned():
+            return None
+        is_acquired = False
         try:
-            if not (self._pending or self._failure or self._is_over):
-                exchange = self._send(job, context)
+            is_acquired = self._lock.acquire(False)
+            if is_acquired and not self._failure and not self._is_over:
+                return action(*arguments)
         except CONNECTION_ERRORS as error:
             if not self._leave_to_engine(error):
                 raise
         finally:
-            self._lock.release()
-        return exchange
+            try:
+                self._lock.release()  # an exception can precede the assignment of is_acquired
+            except RuntimeError:
+                if is_acquired and not self._has_given_way:  # a signal handler has raised it
+                    raise
+        return None
+
+    def give_way(self) -> None:
+        """Free the lock if this thread holds it, because an interrupted call cannot do that."""
+        if self._lock._is_owned():
+            self._is_over = self._has_given_way = True
+            with contextlib.suppress(RuntimeError):  # another signal handler has freed it
+                self._lock.release()
 
     def _send(self, job: Borrower, context: contextvars.Context) -> Exchange | None:
+        if self._pending:
+            return None
         call = context.run(job.new_call, self._session)
         if not call:
             return None
@@ -121,19 +149,14 @@ class Loan:
             self._arrivals = _new_epoll(self._descriptor)
         after = call.follow(self._position) if isinstance(call, Command) else self._position
         exchange = Exchange(job, call, self._session.transport.new_id(), context, after)
-        call.early_attempt = self._conn, exchange.id, exchange.sent
-        self._failure = _INTERRUPTED
         self._pending = exchange
         self._gate.modify(self._descriptor, 0)
         self._conn.send(call.kind, call.message(exchange.id, self._conn), self._write)
-        self._failure = ""
-        return exchange if call.early_attempt else None
+        return exchange if exchange.written else None
 
     def _write(self, frame: bytes) -> None:
-        if len(frame) <= _direct_io.MAX_WRITE:
-            self._io.write(frame)
-        elif self._pending:
-            self._pending.call.early_attempt = None  # the engine sends it
+        if self._pending and len(frame) <= _direct_io.MAX_WRITE:  # otherwise, the engine sends it
+            self._io.write(frame, self._pending)
 
     def wait(self, exchange: Exchange) -> None:
         """Wait briefly for the response, and receive it."""
@@ -142,31 +165,19 @@ class Loan:
 
     def receive(self, exchange: Exchange) -> None:
         """Complete the job if its response has arrived. Otherwise, the caller must submit it."""
-        if not self._lock.acquire(False):
-            return
-        try:
-            if self._pending is exchange and not self._failure and not self._is_over:
-                self._receive(exchange)
-        except CONNECTION_ERRORS as error:
-            if not self._leave_to_engine(error):
-                raise
-        finally:
-            self._lock.release()
+        self._with_lock(self._receive, exchange)
 
     def _receive(self, exchange: Exchange) -> None:
-        self._failure = _INTERRUPTED
-        data = self._io.read()
+        if self._pending is not exchange or exchange.received or exchange.is_in_doubt:
+            return
+        self._io.read(exchange)
         self._conn.received_at = wire.now()
-        response = self._final_response(data, exchange.id)
+        response = self._final_response(exchange.received[0], exchange.id) if exchange.received else None
         if response is None:
-            self._conn.unread(data)
-            self._is_over = True
-            self._failure = ""
             return
         self._gate.modify(self._descriptor, select.EPOLLIN)
         result = exchange.job.read_response(exchange.call, response)
         if exchange.outcome.setdefault(None, result) is result:
-            self._failure = ""
             exchange.job.record(result)
             self._position = exchange.after
             self._pending = None
@@ -189,14 +200,14 @@ class Loan:
         modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__))
         if any(module.partition(".")[0] not in _OWN_PACKAGES for module in modules):
             return False
-        if self._failure:
-            self._failure = repr(error)
+        if self._pending:
+            self._failure = ConnectionError(repr(error))
         return True
 
     def recall(self, timeout: float) -> bool:
         """End the loan, and return whether the engine has adopted a request."""
         self._is_over = True
-        failure = self._failure if self._lock.acquire(timeout=timeout) else _BLOCKED
+        failure = self._take_lock(timeout)
         if failure:  # from now on, a caller can send nothing that the next line does not find
             with contextlib.suppress(OSError):
                 self._io.socket.shutdown(socket.SHUT_RDWR)
@@ -204,6 +215,10 @@ class Loan:
         result = exchange.outcome.setdefault(None, _ADOPTED) if exchange else None
         self._session.window.restore(exchange.after if exchange and result is not _ADOPTED else self._position)
         if exchange and result is _ADOPTED:
+            if exchange.written or failure:
+                exchange.call.early_attempt = self._conn, exchange.id, exchange.sent
+            if not failure:
+                self._conn.unread(b"".join(exchange.received))
             exchange.context.run(exchange.job.adopt, exchange.call)
             self._gate.modify(self._descriptor, select.EPOLLIN)
             self.arrivals.modify(self._descriptor, select.EPOLLOUT)  # wakes the caller
@@ -211,14 +226,23 @@ class Loan:
             exchange.job.record(result)
         if self.completed:
             self._session.transport.last_error = ""
-        self._conn.resume(ConnectionError(failure) if failure else None)
+        self._conn.resume(failure)
         return result is _ADOPTED
+
+    def _take_lock(self, timeout: float) -> ConnectionError | None:
+        """Wait for the current caller, and return the reason why the stream is unusable, if any."""
+        if not self._lock.acquire(timeout=timeout) or self._has_given_way:
+            return Abandoned(_BLOCKED)
+        if not self._failure and self._pending and self._pending.is_torn():
+            return Abandoned(_INTERRUPTED)
+        return self._failure
 
 
 class Lender:
     """Makes a loan for each sleep of an engine that awaits no response. It requires epoll."""
 
     loan: Loan | None = None
+    unreturned: Loan | None = None  # like loan, but also set during the recall
 
     def __init__(self, engine: Engine, inbox: Sized) -> None:
         self._engine, self._inbox = engine, inbox
@@ -244,7 +268,7 @@ class Lender:
         except OSError:  # the process is out of descriptors
             return poll.poll(milliseconds)
         # A system call would let the caller of the previous job run before it can find the loan.
-        loan = self.loan = Loan(session, conn, gate, self._inbox)
+        loan = self.unreturned = self.loan = Loan(session, conn, gate, self._inbox)
         poll.modify(descriptor, 0)
         poll.register(gate.fileno(), select.POLLIN)
         events = poll.poll(milliseconds)
@@ -252,6 +276,7 @@ class Lender:
         poll.unregister(gate.fileno())
         poll.modify(descriptor, select.POLLIN)
         has_adopted = loan.recall(self._engine.config.response_timeout)
+        self.unreturned = None
         if loan.completed >= _MIN_EXCHANGES:
             self._skips >>= loan.completed // _MIN_EXCHANGES
         elif has_adopted or self._inbox:

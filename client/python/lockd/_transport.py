@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from . import _telemetry, wire
 from ._config import Config
-from ._connection import Connection
+from ._connection import Abandoned, Connection
 from ._dialer import Dialer, backoff
 from ._log import log
 from ._messages import Failure, Outcome, Ref, Reply, Response, Revoked, decode, decode_reply
@@ -308,7 +308,10 @@ class Transport:
     def _handle_disconnect(self, conn: Connection, error: Exception) -> None:
         if conn in self.connections:
             log.info("connection to %s closed: %s", conn.address, error)
-            self._dialer.deprioritize(conn.address)
+            if isinstance(error, Abandoned):  # the node has not failed, so reconnect at once
+                self._unconfirmed_connections = 0
+            else:
+                self._dialer.deprioritize(conn.address)
             self._drop(conn)
             if self._calls or self.listener:
                 self.start_failover()

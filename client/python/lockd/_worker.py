@@ -147,6 +147,8 @@ class _Runner:
     def _post_and_wake(self, post: Callable[..., None], *arguments: object) -> None:
         """Call post under the mutex, and wake the thread even if the caller is interrupted."""
         try:
+            if self._lender and (loan := self._lender.unreturned):
+                loan.give_way()
             with self._mutex:
                 post(*arguments)
             # The write releases the GIL, so under the mutex it would make all callers queue up.

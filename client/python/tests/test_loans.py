@@ -19,7 +19,7 @@ from typing import Any
 from unittest import mock
 
 import lockd
-from lockd import _loan, wire
+from lockd import _direct_io, _loan, wire
 from lockd._connection import Connection
 from lockd._engine import Engine
 from lockd._grant import Deadline
@@ -28,7 +28,6 @@ from lockd._loop import Loop
 from tests.support import TIMEOUT, ClientTest, count_waiters, wait_until
 
 _JOB_CODES = Job.result.__code__, Job.raw_result.__code__
-_LOAN_ERRORS = _loan._INTERRUPTED, _loan._BLOCKED
 # These change only the frame's stack or position. Any code that they call has its own points.
 _INERT = "LOAD_", "PUSH_NULL", "PRECALL", "KW_NAMES", "BUILD_", "IS_OP", "COMPARE_OP", "TO_BOOL", "POP_JUMP_"
 
@@ -90,7 +89,7 @@ def next_instruction(frame: FrameType) -> str:
 
 def wait_for_loan(client: lockd.Client | lockd.AsyncClient) -> _loan.Loan:
     end = time.monotonic() + TIMEOUT
-    while not (loan := client._worker.current_loan()) or loan._pending or loan._inbox or loan._lock.locked():
+    while not (loan := client._worker.current_loan()) or loan._pending or loan._inbox or loan._is_over:
         assert time.monotonic() < end, "the connection is not lent"
         time.sleep(0.0001)
     return loan
@@ -192,12 +191,39 @@ class ThreadTest(LoanTest):
         """Run action when a caller has next read from the connection."""
         io = wait_for_loan(self.client)._io
 
-        def read() -> bytes:
+        def read(exchange: _loan.Exchange) -> None:
             del io.read
             action()
-            return io.read()
+            io.read(exchange)
 
         vars(io)["read"] = read
+
+    def test_handler_does_not_wait_for_the_call_that_it_interrupts(self) -> None:
+        recall = _loan.Loan.recall
+        self.enter(mock.patch.object(_loan.Loan, "recall", lambda loan, _: recall(loan, 10 * TIMEOUT)))
+        transport = self.client._worker.engine.transport
+        backoff = self.enter(mock.patch("lockd._transport.backoff", return_value=0))
+        deprioritize = self.enter(mock.patch.object(transport._dialer, "deprioritize"))
+        self.enter(mock.patch.object(transport, "confirm"))  # as if each call preceded the KeepAlive's response
+
+        def read() -> None:
+            self.client.get(self.name)
+
+        def shut_down() -> None:
+            self.client.shutdown(0)
+
+        def interrupt(frame: FrameType, *_: object) -> None:
+            if frame.f_code is _direct_io.DirectIO.read.__code__:
+                sys.setprofile(None)
+                handlers.pop(0)()
+
+        handlers = [read, read, shut_down]
+        while handlers:
+            wait_for_loan(self.client)
+            sys.setprofile(interrupt)
+            with contextlib.suppress(lockd.Closed):
+                read()
+        self.assertEqual(backoff.mock_calls + deprioritize.mock_calls, [])
 
     def test_break_is_signaled_between_calls(self) -> None:
         self.client.lock(self.name).release()
@@ -246,8 +272,8 @@ class InterruptionTest(LoanTest):
     def setUp(self) -> None:
         super().setUp()
         recall, disconnect = _loan.Loan.recall, self.client._worker.engine.transport._handle_disconnect
-        self.enter(mock.patch.object(_loan.Loan, "recall", lambda loan, _: recall(loan, 0.002)))
-        self.enter(mock.patch("lockd._transport.backoff", lambda _: 0))
+        # The engine must never wait for this timeout.
+        self.enter(mock.patch.object(_loan.Loan, "recall", lambda loan, _: recall(loan, 10 * TIMEOUT)))
         self.errors = self.enter(mock.patch("lockd._worker.log.error"))
         self.causes: set[str] = set()
 
@@ -282,7 +308,7 @@ class InterruptionTest(LoanTest):
         self.assertTrue(self.held.held, n)
         self.assertEqual(self.errors.mock_calls, [], n)
         # A node closes the connection after a torn frame.
-        self.assertLessEqual(self.causes, set(_LOAN_ERRORS), n)
+        self.assertLessEqual(self.causes, {_loan._BLOCKED}, n)
 
     def test_exception_in_an_acquisition(self) -> None:
         for error, unit in (KeyboardInterrupt, "opcode"), (TimeoutError, "line"):
@@ -295,6 +321,20 @@ class InterruptionTest(LoanTest):
                 if lock:
                     lock.release()
         self.assertTrue(self.other.check_token(self.name + "/held", self.held.token))
+
+    def test_exception_after_a_system_call_keeps_the_connection(self) -> None:
+        def interrupt(frame: FrameType, event: str, _: object) -> None:
+            if event == "c_return" and frame.f_code.co_name == function and frame.f_globals is vars(_direct_io):
+                raise KeyboardInterrupt
+
+        for function in "write", "read":
+            with self.subTest(function), self.assertRaises(KeyboardInterrupt):
+                while True:
+                    wait_for_loan(self.client)
+                    sys.setprofile(interrupt)
+                    self.client.lock(self.name).release()
+            self.assert_consistent(0)
+        self.assertEqual(self.causes, set())
 
     def test_exception_in_a_release(self) -> None:
         for interrupter in self.every_point("opcode", mock.Mock(side_effect=KeyboardInterrupt)):
