@@ -8,8 +8,6 @@ import collections
 import contextlib
 import contextvars
 import encodings.idna  # noqa: F401  # ssl would otherwise read this file in the engine's thread
-import io
-import os
 import socket
 import sys
 from collections.abc import Callable
@@ -27,35 +25,6 @@ else:
 
 T = TypeVar("T")
 
-_WAKEUP = (1).to_bytes(8, sys.byteorder)  # an eventfd adds this number to its counter
-
-
-class _Pipe:
-    """A non-blocking pipe. It closes with its last reference, and so never during a write.
-
-    On Linux, it is an eventfd. That never fills up, so the loop saves the system call to read it.
-    """
-
-    reader: io.RawIOBase
-    writer: io.RawIOBase
-
-    def __init__(self) -> None:
-        if sys.platform == "win32":  # it can poll only sockets
-            reader, writer = _green.native_socketpair()
-            with reader, writer:  # the files keep the sockets open
-                self.reader, self.writer = reader.makefile("rb", 0), writer.makefile("wb", 0)
-        elif hasattr(os, "eventfd") and _green.original("select", "epoll"):
-            self.reader = self.writer = io.FileIO(os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK), "r+")
-        else:
-            read_fd, write_fd = os.pipe()
-            os.set_blocking(read_fd, False)
-            os.set_blocking(write_fd, False)
-            self.reader, self.writer = io.FileIO(read_fd, "r"), io.FileIO(write_fd, "w")
-
-    def __del__(self) -> None:
-        for end in vars(self).values():
-            end.close()
-
 
 class Loop(NativeLoop):
     """The event loop of a client's thread."""
@@ -69,16 +38,7 @@ class Loop(NativeLoop):
         self.output: dict[asyncio.Transport, bytearray] | None = None
         self._wakeups: list[None] = []  # one item for each wakeup since the inbox was last read
         super().__init__()
-        self._wakeup: _Pipe | None = _Pipe()
-        if self._wakeup.reader is self._wakeup.writer:
-            self.add_edge_reader(self._wakeup.reader.fileno(), self._read_inbox)
-        else:
-            self.add_reader(self._wakeup.reader.fileno(), self._read_pipe)
         self.set_debug(False)  # debug mode calls the application's log handlers
-
-    def close(self) -> None:
-        super().close()
-        self._wakeup = None
 
     def cancel_tasks(self) -> None:
         """Cancel all tasks of the stopped loop, and run it until they have ended."""
@@ -95,21 +55,15 @@ class Loop(NativeLoop):
     def wake(self) -> None:
         """Run the posted actions soon. That is faster than call_soon_threadsafe."""
         wakeups = self._wakeups
-        if not wakeups and (wakeup := self._wakeup):
-            wakeup.writer.write(_WAKEUP)  # does nothing if the pipe is full
+        if not wakeups:
+            self._write_to_self()
             wakeups.append(None)  # after the write, because a signal handler can block this caller
 
     def recover_wakeup(self) -> None:
         """Like wake, for a caller whose wakeup may have been interrupted."""
-        with contextlib.suppress(RuntimeError):  # the loop is closed
-            self.call_soon_threadsafe(self._read_inbox, context=contextvars.Context())
+        self._write_to_self()
 
-    def _read_pipe(self) -> None:
-        assert self._wakeup
-        self._wakeup.reader.read(256 * len(_WAKEUP))
-        self._read_inbox()
-
-    def _read_inbox(self) -> None:
+    def _handle_wakeup(self) -> None:
         self._wakeups = []
         count = len(self.inbox)  # a later action has its own wakeup
         self.output = {} if count > 1 else None

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import io
 import math
 import os
 import select
@@ -18,6 +19,7 @@ from typing import Any
 from . import _green
 
 _MAX_EVENTS = 64  # in one iteration
+_WAKEUP = (1).to_bytes(8, sys.byteorder)  # an eventfd adds this number to its counter
 _EPOLLET = 1 << 31  # gevent and eventlet can remove it from select
 # Calls poll.poll with a timeout in milliseconds, and returns the events.
 Sleep = Callable[["select.poll", "int | None"], list[tuple[int, int]]]
@@ -89,10 +91,40 @@ class _PollSelector(selectors.SelectSelector):
         return ready
 
 
+class _Pipe:
+    """A non-blocking pipe. It closes with its last reference, and so never during a write.
+
+    On Linux, it is an eventfd. That never fills up, so the loop saves the system call to read it.
+    """
+
+    reader: io.RawIOBase
+    writer: io.RawIOBase
+
+    def __init__(self) -> None:
+        if sys.platform == "win32":  # it can poll only sockets
+            reader, writer = _green.native_socketpair()
+            with reader, writer:  # the files keep the sockets open
+                self.reader, self.writer = reader.makefile("rb", 0), writer.makefile("wb", 0)
+        elif hasattr(os, "eventfd") and _green.original("select", "epoll"):
+            self.reader = self.writer = io.FileIO(os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK), "r+")
+        else:
+            read_fd, write_fd = os.pipe()
+            os.set_blocking(read_fd, False)
+            os.set_blocking(write_fd, False)
+            self.reader, self.writer = io.FileIO(read_fd, "r"), io.FileIO(write_fd, "w")
+
+    def __del__(self) -> None:
+        for end in vars(self).values():
+            end.close()
+
+
 class NativeLoop(asyncio.SelectorEventLoop):
     """An event loop that uses no patched selector, socket or lock."""
 
+    _closed = True  # for __del__, if the process has no descriptors for __init__
+
     def __init__(self) -> None:
+        self._wakeup: _Pipe | None = _Pipe()
         poll = _new_poll()
         self._poll_selector = _PollSelector(poll) if poll else None
         super().__init__(self._poll_selector or selectors.SelectSelector())
@@ -106,15 +138,30 @@ class NativeLoop(asyncio.SelectorEventLoop):
         if self._poll_selector:
             self._poll_selector.sleep = sleep
 
-    def add_edge_reader(self, fd: int, callback: Callable[[], None]) -> None:
-        """Like add_reader, but call back only after new data has arrived. It requires epoll."""
-        assert self._poll_selector
-        self.add_reader(fd, callback)
-        self._poll_selector._poll.modify(fd, select.POLLIN | _EPOLLET)
+    def _handle_wakeup(self) -> None:
+        """Run in the loop after one or more calls to _write_to_self."""
+
+    # The next four methods replace asyncio's socket pair, which would belong to the hub of the
+    # caller and take two more descriptors.
 
     def _make_self_pipe(self) -> None:
-        """Replace asyncio's method, whose sockets would belong to the hub of the caller."""
-        self._ssock, self._csock = _green.native_socketpair()
+        assert self._wakeup
         private: Any = self
-        private._internal_fds += 1
-        private._add_reader(self._ssock.fileno(), private._read_from_self)
+        fd = self._wakeup.reader.fileno()
+        if self._poll_selector and self._wakeup.reader is self._wakeup.writer:
+            private._add_reader(fd, self._handle_wakeup)
+            self._poll_selector._poll.modify(fd, select.POLLIN | _EPOLLET)
+        else:
+            private._add_reader(fd, self._read_from_self)
+
+    def _read_from_self(self) -> None:
+        assert self._wakeup
+        self._wakeup.reader.read(256 * len(_WAKEUP))
+        self._handle_wakeup()
+
+    def _write_to_self(self) -> None:
+        if wakeup := self._wakeup:
+            wakeup.writer.write(_WAKEUP)  # does nothing if the pipe is full
+
+    def _close_self_pipe(self) -> None:
+        self._wakeup = None

@@ -342,17 +342,19 @@ class LockJobTest(ClientTest):
 
     def test_action_runs_although_its_wakeup_was_interrupted(self) -> None:
         worker, ran = self.client._worker, threading.Event()
-        assert worker._runner._loop
-        with mock.patch.object(worker._runner._loop._wakeup, "writer") as writer:
-            writer.write.side_effect = KeyboardInterrupt
+        assert worker._runner._loop and worker._runner._loop._wakeup
+        pipe = worker._runner._loop._wakeup
+        with mock.patch.object(pipe, "writer", wraps=pipe.writer) as writer:
+            writer.write.side_effect = KeyboardInterrupt, mock.DEFAULT
             self.assertRaises(KeyboardInterrupt, worker.call_soon, ran.set)
         self.assertTrue(ran.wait(TIMEOUT))
 
     def test_client_closes_although_its_wakeup_was_interrupted(self) -> None:
         worker = self.client._worker
-        assert worker._runner._loop
-        with mock.patch.object(worker._runner._loop._wakeup, "writer") as writer:
-            writer.write.side_effect = KeyboardInterrupt
+        assert worker._runner._loop and worker._runner._loop._wakeup
+        pipe = worker._runner._loop._wakeup
+        with mock.patch.object(pipe, "writer", wraps=pipe.writer) as writer:
+            writer.write.side_effect = KeyboardInterrupt, mock.DEFAULT
             self.assertRaises(KeyboardInterrupt, worker.close)
         wait_until(worker.stopped.done)
         self.assertRaises(lockd.Closed, self.client.holders, self.name)

@@ -164,6 +164,23 @@ class ThreadTest(LoanTest):
             lock.release()
         self.assertEqual(self.client.holders(self.name), [])
 
+    def test_client_uses_five_descriptors(self) -> None:
+        gc.collect()
+        before = len(os.listdir("/proc/self/fd"))
+        self.other.lock(self.name).release()
+        self.count_wakeups(self.other, lambda: self.other.get(self.name))
+        self.assertLessEqual(len(os.listdir("/proc/self/fd")) - before, 5)
+
+    def test_loop_without_descriptors_is_collected_quietly(self) -> None:
+        for name in "_new_poll", "_Pipe":
+            with (
+                mock.patch(f"lockd._native_loop.{name}", side_effect=OSError),
+                mock.patch("sys.unraisablehook") as hook,
+            ):
+                self.assertRaises(OSError, self.other.get, self.name)
+                gc.collect()
+            hook.assert_not_called()
+
     def test_large_request(self) -> None:
         wait_for_loan(self.client)
         with self.client.lock(self.name, value=bytes(60_000)):
@@ -217,6 +234,7 @@ class ThreadTest(LoanTest):
                 sys.setprofile(None)
                 handlers.pop(0)()
 
+        self.held.release()
         handlers = [read, read, shut_down]
         while handlers:
             wait_for_loan(self.client)
@@ -323,12 +341,14 @@ class InterruptionTest(LoanTest):
         self.assertTrue(self.other.check_token(self.name + "/held", self.held.token))
 
     def test_exception_after_a_system_call_keeps_the_connection(self) -> None:
+        method: str
+
         def interrupt(frame: FrameType, event: str, _: object) -> None:
-            if event == "c_return" and frame.f_code.co_name == function and frame.f_globals is vars(_direct_io):
+            if event == "c_return" and frame.f_code.co_name == method and frame.f_globals is vars(_direct_io):
                 raise KeyboardInterrupt
 
-        for function in "write", "read":
-            with self.subTest(function), self.assertRaises(KeyboardInterrupt):
+        for method in "write", "read":
+            with self.subTest(method), self.assertRaises(KeyboardInterrupt):
                 while True:
                     wait_for_loan(self.client)
                     sys.setprofile(interrupt)
