@@ -23,6 +23,7 @@ import type { LeaseOptions, LockOptions } from "./lock-options.js";
 import { checkOptions, type Signature, typeName } from "./options.js";
 import { deletePool, type PoolOptions, setPool } from "./pool.js";
 import { runShards, type ShardOptions } from "./shards.js";
+import { shareable } from "./shareable.js";
 import * as signatures from "./signatures.js";
 import { ContextSelector } from "./testing-hook.js";
 import { checkInteger, checkLeaseTTL, checkName, checkPrefix, invalid, rejectGenerator } from "./validate.js";
@@ -89,6 +90,10 @@ export interface GetOptions extends CallOptions {
  * call fail with `invalid`, before it has any effect.
  */
 export class Client implements AsyncDisposable {
+  static {
+    shareable.add(Client.prototype.validTokens);
+  }
+
   readonly #contexts: ContextSelector;
 
   constructor(endpoints: string | readonly string[] | undefined, options?: ClientOptions);

@@ -1,13 +1,15 @@
 // Tests for lockd/guard. integrations/fencing tests it together with the guards of other languages.
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { Client, LockdError } from "lockd";
-import { FencedObject, Gate, Holders, headers, StaleTokenError } from "lockd/guard";
+import { FencedObject, Gate, Holders, headers, StaleTokenError } from "../src/guard.js";
+import { Client, LockdError } from "../src/index.js";
+import { shareable } from "../src/shareable.js";
 
 /** Confirms every token, as late responses can, so that only the fence rejects one. */
 const allValid = { validTokens: async (_: string, tokens: readonly number[]) => [...tokens] };
@@ -165,6 +167,7 @@ function pendingGuards() {
     queries.push(query);
     return query.promise;
   };
+  shareable.add(validTokens);
   const [holders, gate] = [new Holders({ validTokens }, "a"), new Gate({ validTokens })];
   const guards = [
     (token: number, signal?: AbortSignal) => holders.admit(token, { signal }),
@@ -202,6 +205,46 @@ test("a request that is aborted or stuck does not affect the others", async () =
     assert.equal(queries.length, 3);
     queries.splice(0).at(-1)?.resolve([2]);
     await Promise.all([...aborted, patient]);
+  }
+});
+
+test("a slow query does not hold up the next one", { timeout: 30_000 }, async (t) => {
+  const { queries, guards } = pendingGuards();
+  for (const admit of guards) {
+    const [slow, next] = [admit(2), admit(2)];
+    while (queries.length < 2) await setImmediate(undefined, { signal: t.signal });
+    queries.pop()?.resolve([2]);
+    await next;
+    queries.pop()?.resolve([2]);
+    await slow;
+  }
+});
+
+test("the queries of the client itself are shared", () => {
+  assert(shareable.has(Client.prototype.validTokens));
+});
+
+test("a wrapper of the client runs in the context of each request", async (t) => {
+  const tenant = new AsyncLocalStorage<string>();
+  class TenantClient extends Client {
+    override validTokens(name: string, tokens: readonly number[]): Promise<number[]> {
+      return super.validTokens(`${tenant.getStore()}/${name}`, tokens);
+    }
+  }
+  await using subclass = new TenantClient();
+  await using patched = new Client();
+  await using lock = await subclass.lock(`a/${t.name}`);
+  const validTokens = subclass.validTokens.bind(subclass);
+  const gates = [subclass, patched, { validTokens }].map((client) => new Gate(client));
+  patched.validTokens = validTokens;
+  for (const gate of gates) {
+    const results = await Promise.allSettled(
+      ["a", "a", "b"].map((id) => tenant.run(id, () => gate.admit(t.name, lock))),
+    );
+    assert.deepEqual(
+      results.map(({ status }) => status),
+      ["fulfilled", "fulfilled", "rejected"],
+    );
   }
 });
 

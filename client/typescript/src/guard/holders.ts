@@ -13,7 +13,7 @@ import { Verifier } from "./verifier.js";
  *
  * Every request is verified by a query that starts after its arrival. A cached result would admit a
  * stale token after another process has served the next holder. Concurrent requests with the same
- * token share queries.
+ * token share queries, unless the guard has a wrapper of the client.
  */
 export class Holders {
   readonly #verifier: Verifier;

@@ -2,10 +2,25 @@ import { abortable, onAnyAbort, Scope } from "../abort.js";
 import type { Client } from "../client.js";
 import { inheritedDeadlines } from "../deadlines.js";
 import { abortError, deadlineError, LockdError } from "../errors.js";
+import { startTimer, stopTimer } from "../real-time.js";
+import { shareable } from "../shareable.js";
 import { StaleTokenError } from "./token.js";
 
 /** The limit on a check in milliseconds, because the client retries throughout an outage. */
 const TIMEOUT = 10_000;
+
+/**
+ * How long a query waits for the previous one, in milliseconds. The limit keeps a distant cluster
+ * from costing a request two round trips.
+ */
+const MAX_QUERY_DELAY = 5;
+
+/** A query that the first of its callers runs. */
+interface SharedQuery {
+  hasStarted: boolean;
+  /** Resolves to undefined if the query fails. */
+  readonly result: Promise<boolean | undefined>;
+}
 
 /**
  * Verifies tokens with the cluster. Concurrent calls for one token share a query, but a call uses
@@ -13,11 +28,12 @@ const TIMEOUT = 10_000;
  * become stale, or reject a new one.
  *
  * Calls for different tokens share nothing, because the cluster can fail a query for one token.
+ * Neither do calls through a wrapper of the client, which may depend on the caller's context.
  */
 export class Verifier {
   readonly #client: Pick<Client, "validTokens">;
-  /** The shared query for each token and name. It resolves to undefined if it fails. */
-  readonly #running = new Map<string, Promise<boolean | undefined>>();
+  /** The newest unfinished query for each token and name. */
+  readonly #latest = new Map<string, SharedQuery>();
 
   constructor(client: Pick<Client, "validTokens">) {
     this.#client = client;
@@ -37,30 +53,33 @@ export class Verifier {
     using _ = onAnyAbort(inheritedDeadlines(), (reason) => scope.abort(deadlineError(reason, problem())));
     const timer = setTimeout(() => scope.abort(new LockdError("unavailable", problem())), TIMEOUT);
     try {
-      return await this.#check(name, token, scope);
+      const isShared = shareable.has(this.#client.validTokens);
+      return await (isShared ? this.#share(name, token, scope) : this.#query(name, token, scope));
     } finally {
       clearTimeout(timer);
     }
   }
 
-  async #check(name: string, token: number, scope: Scope): Promise<boolean> {
+  async #share(name: string, token: number, scope: Scope): Promise<boolean> {
     const key = `${token} ${name}`;
-    const earlier = this.#running.get(key);
-    if (earlier) await abortable(earlier, scope);
-    const later = this.#running.get(key);
+    const previous = this.#latest.get(key);
     // A query can fail because its own caller has left, so a failure is not shared.
-    if (later) return (await abortable(later, scope)) ?? (await this.#query(name, token, scope));
+    if (previous && !previous.hasStarted)
+      return (await abortable(previous.result, scope)) ?? (await this.#query(name, token, scope));
 
-    const query = this.#query(name, token, scope);
-    const finish = (isValid?: boolean) => {
-      this.#running.delete(key);
+    const { promise, resolve } = Promise.withResolvers<boolean | undefined>();
+    const query = { hasStarted: false, result: promise };
+    this.#latest.set(key, query);
+    let isValid: boolean | undefined;
+    try {
+      if (previous) await abortable(waitBriefly(previous), scope);
+      query.hasStarted = true;
+      isValid = await this.#query(name, token, scope);
       return isValid;
-    };
-    this.#running.set(
-      key,
-      query.then(finish, () => finish()),
-    );
-    return await query;
+    } finally {
+      if (this.#latest.get(key) === query) this.#latest.delete(key);
+      resolve(isValid);
+    }
   }
 
   async #query(name: string, token: number, scope: Scope): Promise<boolean> {
@@ -70,4 +89,15 @@ export class Verifier {
     scope.listen(() => controller.abort(scope.reason));
     return (await valid).includes(token);
   }
+}
+
+/** Resolves when the query has finished, or after MAX_QUERY_DELAY. */
+function waitBriefly({ result }: SharedQuery): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = startTimer(resolve, MAX_QUERY_DELAY);
+    void result.then(() => {
+      stopTimer(timer);
+      resolve();
+    });
+  });
 }

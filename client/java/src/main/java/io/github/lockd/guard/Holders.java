@@ -9,7 +9,8 @@ import io.github.lockd.internal.util.Arguments;
  *
  * <p>Every request is verified by a query that starts after its arrival. A cached result would
  * admit a stale token after another process has served the next holder. Concurrent requests with
- * the same token share queries. An instance is safe for concurrent use.
+ * the same token share queries, unless the guard has a wrapper of the client. An instance is safe
+ * for concurrent use.
  */
 public final class Holders {
     private final Verifier verifier;

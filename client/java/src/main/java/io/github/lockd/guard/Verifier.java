@@ -3,16 +3,16 @@ package io.github.lockd.guard;
 import io.github.lockd.LockdClient;
 import io.github.lockd.LockdException;
 import io.github.lockd.TokenStatus;
+import io.github.lockd.internal.Client;
 import io.github.lockd.internal.util.Text;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentMap;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * Verifies tokens with the cluster. Concurrent calls for one token share a query, but a call uses
@@ -20,16 +20,29 @@ import java.util.concurrent.atomic.AtomicReference;
  * become stale, or reject a new one.
  *
  * <p>Calls for different tokens share nothing, because the cluster can fail a query for one token.
+ * Neither do calls through a wrapper of the client, which may depend on the calling thread.
  */
 final class Verifier {
     /** The limit on a check in nanoseconds, because the client retries throughout an outage. */
     private static final long TIMEOUT = TimeUnit.SECONDS.toNanos(10);
+    /** Keeps a distant cluster from costing a request two round trips. */
+    private static final long MAX_QUERY_DELAY = TimeUnit.MILLISECONDS.toNanos(5);
 
     private final LockdClient client;
-    private final ConcurrentMap<Key, Query> running = new ConcurrentHashMap<>();
+    private final boolean isShared;
+    /** How long a query waits for the previous one, in nanoseconds. */
+    private final long maxDelay;
+    /** The newest unfinished query for each key. */
+    private final ConcurrentMap<Key, Query> latest = new ConcurrentHashMap<>();
 
     Verifier(LockdClient client) {
+        this(client, client instanceof Client, MAX_QUERY_DELAY);
+    }
+
+    Verifier(LockdClient client, boolean isShared, long maxDelay) {
         this.client = Objects.requireNonNull(client, "client");
+        this.isShared = isShared;
+        this.maxDelay = maxDelay;
     }
 
     /** Implements {@link Holders#admit} for a valid name. */
@@ -44,7 +57,8 @@ final class Verifier {
 
     private boolean isHeld(Key key) {
         try {
-            return check(key, System.nanoTime() + TIMEOUT) == TokenStatus.VALID;
+            long deadline = System.nanoTime() + TIMEOUT;
+            return (isShared ? share(key, deadline) : send(key, deadline)) == TokenStatus.VALID;
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             throw unavailable(key, "interrupted", e);
@@ -57,44 +71,49 @@ final class Verifier {
         }
     }
 
-    private TokenStatus check(Key key, long deadline)
+    private TokenStatus share(Key key, long deadline)
             throws InterruptedException, ExecutionException, TimeoutException {
         Query query = new Query();
-        Query earlier = running.putIfAbsent(key, query);
-        if (earlier != null) {
-            earlier.next.compareAndSet(null, query);
-            query = earlier.next.get();
-            await(earlier.status, deadline);
-            if (query.isClaimed.getAndSet(true)) {
-                // A query can fail because its own caller has left, so a failure is not shared.
-                TokenStatus shared = await(query.status, deadline);
-                return shared == null ? send(key, deadline) : shared;
+        Query previous = latest.putIfAbsent(key, query);
+        while (previous != null) {
+            if (!previous.hasStarted) {
+                return join(key, previous, deadline);
             }
-            running.putIfAbsent(key, query);
+            if (latest.replace(key, previous, query)) {
+                break;
+            }
+            previous = latest.putIfAbsent(key, query);
         }
-        TokenStatus status = null;
         try {
-            status = send(key, deadline);
-            return status;
+            if (previous != null) {
+                previous.finished.await(maxDelay, TimeUnit.NANOSECONDS);
+            }
+            query.hasStarted = true;
+            query.status = send(key, deadline);
+            return query.status;
         } finally {
-            running.remove(key, query); // first, so that no call joins a next query that has started
-            query.status.complete(status);
+            latest.remove(key, query);
+            query.finished.countDown();
         }
+    }
+
+    private TokenStatus join(Key key, Query query, long deadline)
+            throws InterruptedException, ExecutionException, TimeoutException {
+        if (!query.finished.await(deadline - System.nanoTime(), TimeUnit.NANOSECONDS)) {
+            throw new TimeoutException();
+        }
+        // A query can fail because its own caller has left, so a failure is not shared.
+        return query.status == null ? send(key, deadline) : query.status;
     }
 
     private TokenStatus send(Key key, long deadline)
             throws InterruptedException, ExecutionException, TimeoutException {
         CompletableFuture<TokenStatus> query = client.checkTokenAsync(key.name, key.token);
         try {
-            return await(query, deadline);
+            return query.get(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
         } finally {
             query.cancel(false);
         }
-    }
-
-    private static TokenStatus await(CompletableFuture<TokenStatus> query, long deadline)
-            throws InterruptedException, ExecutionException, TimeoutException {
-        return query.get(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
     }
 
     private static FencingException unavailable(Key key, String reason, Throwable cause) {
@@ -103,12 +122,11 @@ final class Verifier {
 
     private record Key(String name, long token) {}
 
+    /** A query that the first of its callers sends. */
     private static final class Query {
-        /** Completes with null if the query fails. */
-        final CompletableFuture<TokenStatus> status = new CompletableFuture<>();
-        /** The query for the calls that arrive while this one runs. */
-        final AtomicReference<Query> next = new AtomicReference<>();
-        /** Whether one of the calls that share the query has undertaken to send it. */
-        final AtomicBoolean isClaimed = new AtomicBoolean();
+        final CountDownLatch finished = new CountDownLatch(1);
+        volatile boolean hasStarted;
+        /** Stays null if the query fails. */
+        volatile TokenStatus status;
     }
 }

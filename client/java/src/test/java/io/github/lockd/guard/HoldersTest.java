@@ -60,22 +60,33 @@ class HoldersTest {
 
     @Test
     void concurrentRequestsShareALaterQuery() throws Exception {
-        for (var guard : guards(pending).subList(0, 2)) {
-            Future<?> first = start(guard);
-            List<Future<?>> later = List.of(start(guard), start(guard), start(guard));
-            queries.take().complete(TokenStatus.VALID);
-            first.get();
-            queries.take().complete(TokenStatus.STALE);
-            for (Future<?> request : later) {
-                assertInstanceOf(StaleTokenException.class, assertThrows(Exception.class, request::get).getCause());
-            }
-            assertEquals(0, queries.size());
+        Consumer<FencingToken> guard = sharing(Long.MAX_VALUE);
+        Future<?> first = start(guard);
+        List<Future<?>> later = List.of(start(guard), start(guard), start(guard));
+        queries.take().complete(TokenStatus.VALID);
+        first.get();
+        queries.take().complete(TokenStatus.STALE);
+        for (Future<?> request : later) {
+            assertInstanceOf(StaleTokenException.class, assertThrows(Exception.class, request::get).getCause());
         }
+        assertEquals(0, queries.size());
+    }
+
+    @Test
+    void aSlowQueryDoesNotHoldUpTheNext() throws Exception {
+        Consumer<FencingToken> guard = sharing(1);
+        Future<?> slow = start(guard);
+        CompletableFuture<TokenStatus> slowQuery = queries.take();
+        Future<?> next = start(guard);
+        queries.take().complete(TokenStatus.VALID);
+        next.get();
+        slowQuery.complete(TokenStatus.VALID);
+        slow.get();
     }
 
     @Test
     void anInterruptedRequestDoesNotFailTheOthers() throws Exception {
-        Consumer<FencingToken> guard = guards(pending).get(0);
+        Consumer<FencingToken> guard = sharing(Long.MAX_VALUE);
         start(guard);
         List<Future<?>> later = List.of(start(guard), start(guard));
         queries.take().complete(TokenStatus.VALID);
@@ -92,6 +103,24 @@ class HoldersTest {
             }
         }
         assertEquals(1, admitted);
+    }
+
+    @Test
+    void aWrapperOfTheClientRunsOnTheThreadOfEachRequest() throws Exception {
+        for (var guard : guards(pending).subList(0, 2)) {
+            List<Future<?>> requests = List.of(start(guard), start(guard), start(guard));
+            assertEquals(requests.size(), queries.size());
+            for (Future<?> request : requests) {
+                queries.take().complete(TokenStatus.VALID);
+                request.get();
+            }
+        }
+    }
+
+    /** Returns a guard that shares queries, as it does with the library's own client. */
+    private Consumer<FencingToken> sharing(long maxDelay) {
+        Verifier verifier = new Verifier(pending.client(), true, maxDelay);
+        return token -> verifier.verify("pool", token);
     }
 
     /** Starts a request, and returns once it waits. */
