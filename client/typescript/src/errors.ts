@@ -38,8 +38,7 @@ export type ErrorCode = keyof typeof KINDS;
 
 /**
  * The base class for all client errors. An aborted call rejects with the reason of its signal
- * instead. If that reason is a TimeoutError, it gets a `kind`. An error with the code `released`
- * has no stack trace, because every release creates one as the reason of its signal.
+ * instead. If that reason is a TimeoutError, it gets a `kind`.
  */
 export class LockdError extends Error {
   override name = "LockdError";
@@ -49,11 +48,7 @@ export class LockdError extends Error {
   declare readonly holder?: string;
 
   constructor(code: ErrorCode, message: string, options?: ErrorOptions & { holder?: string }) {
-    const { stackTraceLimit } = Error;
-    // Unlike an assignment, Reflect.set does not throw if Error is frozen.
-    if (code === "released") Reflect.set(Error, "stackTraceLimit", 0);
     super(message, options);
-    Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
     this.code = code;
     this.kind = KINDS[code];
     if (options?.holder) this.holder = options.holder;

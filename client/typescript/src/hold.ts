@@ -98,7 +98,10 @@ export const MAX_POLL_INTERVAL = 100;
 /** Limits the recursion through listeners that read another hold, and thereby run its listeners. */
 const MAX_NOTIFY_DEPTH = 8;
 
-/** Stands for the end reason of a released hold. The real error is created when the application reads it. */
+/**
+ * Stands for the end reason of a released hold. The real error is created when the application
+ * reads it, because capturing a stack trace is expensive.
+ */
 export const RELEASED: LockdError = new LockdError("released", "the hold was released");
 
 export abstract class BaseHold implements Hold {

@@ -17,15 +17,11 @@ test("a lock whose signals are unused creates no signal", async (t) => {
   assert.equal(signal.mock.callCount(), 0);
 });
 
-test("a release captures no stack trace, unlike a refusal", async (t) => {
+test("the use of a released lock fails with a stack trace", async (t) => {
   await using client = new Client({ ttl: TTL });
-  const { stackTraceLimit } = Error;
   const lock = await client.lock(t.name);
-  const refusal = await client.lock(t.name, { wait: 0 }).catch((error: Error) => error);
   await lock.release();
-  assert.equal(lock.signal.reason.stack, `LockdError: ${lock.signal.reason.message}`);
-  assert(refusal instanceof Error && refusal.stack?.includes("\n    at "));
-  assert.equal(Error.stackTraceLimit, stackTraceLimit);
+  await assert.rejects(async () => await lock.setValue("x"), { code: "released", stack: /lazy\.test/ });
 });
 
 test("signals that are first read after the end of a hold have aborted", async (t) => {
