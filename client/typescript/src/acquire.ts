@@ -502,7 +502,7 @@ export class Acquisition {
     const isRepeated = this.#queuedIn !== undefined;
     this.#queuedIn = session;
     if (isRepeated) return;
-    this.#scheduleInspection(INSPECTION_INTERVAL);
+    if (this.#nesting.needsInspection) this.#wake();
     // Another holder can free a slot or an item.
     const isDivided = this.#params.mode === "slot" || this.#poolOptions !== undefined;
     const mayHang = this.#params.wait === Infinity && !isDivided && !this.#isCandidate;

@@ -283,3 +283,12 @@ test("blocks share one listener on their signal, and remove it", async (t) => {
   assert.deepEqual(await Promise.all(Array.from({ length: 20 }, call)), Array(20).fill(1));
   assert.equal(count(), 0);
 });
+
+test("a nested request fails as soon as it is queued", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await client.withLock(t.name, async () => {
+    const stop = new AbortController();
+    const onQueued = () => void setImmediate(() => stop.abort(TIMEOUT));
+    await assert.rejects(async () => await client.lock(t.name, { signal: stop.signal, onQueued }), ALREADY_HELD);
+  });
+});
