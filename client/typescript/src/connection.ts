@@ -20,7 +20,7 @@ const FLUSH_TIMEOUT = 100;
  * The number of frames that are written without waiting for the end of the tick. They fill a batch
  * of the leader, which then works while the client prepares more requests.
  */
-export const MAX_FRAMES_PER_WRITE = 32;
+const MAX_FRAMES_PER_WRITE = 32;
 
 /** All sockets read into this buffer, which bypasses their streams. Each read is copied at once. */
 const READ_BUFFER = Buffer.alloc(64 * 1024);

@@ -1,7 +1,7 @@
 import { backoff, onAbort, Scope, type Signal, sleep } from "./abort.js";
 import type { Clock } from "./clock.js";
 import type { Config } from "./config.js";
-import { type Connection, MAX_FRAMES_PER_WRITE } from "./connection.js";
+import type { Connection } from "./connection.js";
 import type { Dialer } from "./dialer.js";
 import { LockdError, wireError } from "./errors.js";
 import { IdMap } from "./id-map.js";
@@ -19,6 +19,9 @@ const DISK_STALL_MEMORY = 2000;
 
 /** Retries are paused on a connection that has this many requests in flight. */
 const MAX_IN_FLIGHT = 1024;
+
+/** The number of buffered messages that are handled before their callers resume. */
+const READ_BATCH_SIZE = 32;
 
 /** How long a move waits for the responses on the old connection, in milliseconds. */
 const DRAIN_TIMEOUT = 200;
@@ -389,7 +392,7 @@ export class Transport {
         probe.recordMessage(state.inFlight.size > 0);
         if (state.inFlight.size === 0) state.drained?.resolve();
         // The callers of a batch send their next requests first, so the node works during the next batch.
-        if (batch % MAX_FRAMES_PER_WRITE === 0) await afterMicrotasks();
+        if (batch % READ_BATCH_SIZE === 0) await afterMicrotasks();
       }
     } catch {
       if (this.#states.has(connection)) this.#dialer.ranking.penalize(connection.node);
