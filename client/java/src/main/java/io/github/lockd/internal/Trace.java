@@ -21,14 +21,12 @@ record Trace(String parent, byte[] bytes) {
         boolean hasFields = parent.startsWith("-", VERSION_END) && parent.startsWith("-", TRACE_END)
                 && parent.startsWith("-", SPAN_END)
                 && (parent.length() == FLAGS_END || parent.startsWith("-", FLAGS_END));
-        if (!hasFields) {
+        if (!hasFields || !HexFormat.isHexDigit(parent.charAt(0)) || !HexFormat.isHexDigit(parent.charAt(1))) {
             throw new InvalidArgumentException("invalid traceparent " + Text.quote(parent));
-        }
-        if (parent.startsWith(NO_TRACE_ID, VERSION_END + 1)) {
-            return NONE;
         }
         String digits = parent.substring(VERSION_END + 1, TRACE_END) + parent.substring(TRACE_END + 1, SPAN_END)
                 + parent.substring(SPAN_END + 1, FLAGS_END);
-        return new Trace(parent, HexFormat.of().parseHex(digits));
+        byte[] bytes = HexFormat.of().parseHex(digits);
+        return digits.startsWith(NO_TRACE_ID) ? NONE : new Trace(parent, bytes);
     }
 }

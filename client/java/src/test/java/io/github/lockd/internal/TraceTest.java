@@ -21,7 +21,9 @@ class TraceTest {
 
     @Test
     void rejectsAMalformedParent() {
-        for (String parent : List.of("", PARENT + "0", PARENT.substring(0, 54), PARENT.replace('a', 'x'))) {
+        for (String parent : List.of("", PARENT + "0", PARENT.substring(0, 54), PARENT.replace('a', 'x'),
+                "x" + PARENT.substring(1), "0x" + PARENT.substring(2),
+                PARENT.replaceAll("[^-]", "0").substring(0, 54) + "x")) {
             assertThrows(IllegalArgumentException.class, () -> Trace.parse(parent));
         }
     }
