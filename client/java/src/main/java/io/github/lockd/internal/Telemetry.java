@@ -19,9 +19,12 @@ import java.util.function.Consumer;
 
 /** Calls the application's tracer and session listener without depending on them. */
 final class Telemetry {
+    /** The pause after a batch. Waking a worker for each span would cost more than its export. */
+    private static final long BATCH_INTERVAL = 5 * Clock.MILLISECOND;
+
     private final Tracer tracer;
     private final Consumer<SessionState> sessionListener;
-    private final Outbox spans = new Outbox();
+    private final Outbox spans = new Outbox(BATCH_INTERVAL);
     private final Outbox states = new Outbox();
     private final AtomicBoolean hasWarned = new AtomicBoolean();
 

@@ -12,12 +12,21 @@ import java.util.concurrent.locks.LockSupport;
 public final class Outbox {
     private static final int CAPACITY = 4096;
     private static final long FLUSH_TIMEOUT = 500 * Clock.MILLISECOND;
-    /** The pause after a batch. Waking a worker for each span would cost more than its export. */
-    private static final long BATCH_INTERVAL = 5 * Clock.MILLISECOND;
 
     /** The first task is the running one. The monitor guards the queue and {@link #hasWorker}. */
     private final Queue<Runnable> tasks = new ArrayDeque<>();
+    private final long batchInterval;
     private boolean hasWorker;
+
+    /** Creates an outbox that runs each task without a delay. */
+    public Outbox() {
+        this(0);
+    }
+
+    /** Creates an outbox that pauses after each batch. Its owner must flush it at exit. */
+    public Outbox(long batchInterval) {
+        this.batchInterval = batchInterval;
+    }
 
     /** Queues a task. */
     public synchronized void post(Runnable task) {
@@ -48,7 +57,10 @@ public final class Outbox {
                 }
                 Thread.interrupted(); // the interrupt of one task must not reach the next
             }
-            LockSupport.parkNanos(BATCH_INTERVAL);
+            // A task that another shutdown hook posts can miss the last flush.
+            if (batchInterval > 0 && !Jvm.isExiting()) {
+                LockSupport.parkNanos(batchInterval);
+            }
         } finally {
             spawnIfNeeded();
         }
