@@ -43,7 +43,8 @@ func (p *plan) configureBreadth(systemNames string, window time.Duration, locks 
 	if p.rounds < 1 || window < 0 || p.scale.Locks < minLocks {
 		return fmt.Errorf("-rounds and -window must be positive, and -locks at least %d", minLocks)
 	}
-	if p.trials = breadthTrials(p.only); p.trials == nil {
+	p.trials = breadthTrials(p.only)
+	if p.trials == nil {
 		return fmt.Errorf("no row of the breadth benchmark matches %q", p.only)
 	}
 	p.timeout = bigTrialTimeout
