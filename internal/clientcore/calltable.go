@@ -208,7 +208,7 @@ func (t *callTable) failOver(core *Core, closed ConnID) {
 	best := core.conns.preferredConn()
 	for _, c := range t.inOrder() {
 		c.awaited.remove(closed)
-		if c.conn != closed || (c.state != sent && c.state != queued) || c.cancel != nil {
+		if c.conn != closed || c.cancel != nil {
 			continue
 		}
 		c.conn = noConn
