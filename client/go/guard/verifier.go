@@ -137,12 +137,16 @@ func (v *verifier) finish(lock string, q *query) {
 // selecting a tenant, the query could admit the token of another caller.
 type queryContext struct{ context.Context }
 
-// Value returns only a trace span, and the context by which package context finds the cause of a
-// cancellation.
+// Value returns only a trace span, and the context that verify has derived, by which package context
+// finds the cause of a cancellation.
 func (c queryContext) Value(key any) any {
 	switch v := c.Context.Value(key).(type) {
-	case interface{ IsRecording() bool }, context.Context:
+	case interface{ IsRecording() bool }:
 		return v
+	case context.Context:
+		if v.Done() == c.Done() {
+			return v
+		}
 	}
 	return nil
 }

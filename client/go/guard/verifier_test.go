@@ -151,8 +151,12 @@ func TestValidCannotDependOnTheCallerThatRunsIt(t *testing.T) {
 	type key string
 	ctx, cancel := context.WithCancelCause(t.Context())
 	ctx = context.WithValue(context.WithValue(ctx, key("tenant"), "a"), key("span"), span{})
+	ctx = context.WithValue(ctx, key("request"), ctx) // web frameworks store their own context
 	errGone := errors.New("the caller has left")
 	h := &guard.Holders{Lock: "pool", Valid: func(ctx context.Context, _ string, _ []uint64) ([]uint64, error) {
+		if ctx.Value(key("request")) != nil {
+			t.Error("the context has the context of the request")
+		}
 		if tenant, parent := ctx.Value(key("tenant")), ctx.Value(key("span")); tenant != nil || parent == nil {
 			t.Errorf("the context has the tenant %v and the span %v, want only a span", tenant, parent)
 		}
