@@ -19,12 +19,8 @@ def span_processors(tracer_provider: object) -> tuple[object, ...] | None:
     return getattr(getattr(tracer_provider, "_active_span_processor", None), "_span_processors", None)
 
 
-def never_blocks(tracer_provider: Any, meter_provider: object) -> bool:
-    """Return whether the providers run only the SDK's code, and export on their own threads."""
-    if not is_noop(meter_provider) and not _is_from_sdk(meter_provider, "MeterProvider"):
-        return False
-    if is_noop(tracer_provider):
-        return True
+def never_blocks(tracer_provider: Any) -> bool:
+    """Return whether a provider runs only the SDK's code, and exports on its own threads."""
     processors = span_processors(tracer_provider)
     return (
         processors is not None

@@ -1,8 +1,10 @@
 """Spans and metrics, recorded only if OpenTelemetry is installed.
 
 The application's samplers, span processors and meters can block, so only the thread of
-_outbox.spans calls them. A caller records directly if the SDK has no such code. The engine's thread
-receives only a trace context, and none of the caller's context variables.
+_outbox.spans calls them. A caller records its spans directly if the SDK has no such code. It never
+uses a meter, because a signal handler that flushes the metrics would wait for the meter's mutex.
+
+The engine's thread receives only a trace context, and none of the caller's context variables.
 """
 
 from __future__ import annotations
@@ -58,10 +60,11 @@ class _Recorder:
     def __init__(self, has_meter: bool, never_blocks: bool) -> None:
         self._has_meter, self._never_blocks = has_meter, never_blocks
 
-    def run(self, action: Callable[..., None], *arguments: object) -> None:
+    def run(self, action: Callable[..., None], *arguments: object, is_span_in_use: bool = False) -> None:
         """Call action after the earlier ones, and now if that cannot block."""
         # A signal handler must not wait for a mutex of the SDK that its own thread holds.
-        if not self._never_blocks or _local.is_recording or _outbox.spans.has_items() or _threads.is_own_thread():
+        may_block = not self._never_blocks or is_span_in_use or _local.is_recording
+        if may_block or _outbox.spans.has_items() or _threads.is_own_thread():
             _outbox.spans.submit(functools.partial(action, *arguments))
             return
         try:
@@ -248,7 +251,7 @@ def _new_recorder(tracer_provider: object, meter_provider: object, processors: o
     if _otel_sdk.is_noop(tracer_provider) and not has_meter:
         return None
     _register_flush()
-    return _Recorder(has_meter, _otel_sdk.never_blocks(tracer_provider, meter_provider))
+    return _Recorder(has_meter, not has_meter and _otel_sdk.never_blocks(tracer_provider))
 
 
 def flush_at_exit() -> None:
@@ -312,8 +315,8 @@ def start_hold(grant: Grant, wait: Wait | None) -> None:
     def record_end() -> None:
         if unrecorded.acquire(False):
             grant.record_end = do_nothing  # this function refers to the grant
-            end = _clock.monotonic() - started_at, time.time_ns()
-            recorder.run(_end_hold, recorder, grant, grant.shared_error(), grant.report.result, *end)
+            end = grant.shared_error(), grant.report.result, _clock.monotonic() - started_at, time.time_ns()
+            recorder.run(_end_hold, recorder, grant, *end, is_span_in_use=grant.entries > 0)
 
     recorder.run(start, context.get_current())
     grant.record_end = record_end

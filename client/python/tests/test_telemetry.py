@@ -235,15 +235,13 @@ class ExitTest(test_exit.ProgramTest):
     def test_caller_records_only_while_the_sdk_cannot_block(self) -> None:
         output = self.run_program("""
             from unittest import mock
-            from opentelemetry import metrics, trace
-            from opentelemetry.sdk.metrics import MeterProvider, export
+            from opentelemetry import trace
             from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
             from opentelemetry.sdk.trace.export import BatchSpanProcessor
             from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-            provider, exporter, reader = TracerProvider(), InMemorySpanExporter(), export.InMemoryMetricReader()
+            provider, exporter = TracerProvider(), InMemorySpanExporter()
             provider.add_span_processor(BatchSpanProcessor(exporter))
             trace.set_tracer_provider(provider)
-            metrics.set_meter_provider(MeterProvider([reader]))
             spans = lockd._outbox.spans
             with mock.patch.object(spans, "submit", wraps=spans.submit) as submit:
                 with client.lock(name):
@@ -253,9 +251,34 @@ class ExitTest(test_exit.ProgramTest):
                 wait, hold = exporter.get_finished_spans()
                 print(hold.parent == wait.context, hold.context == current.context)
                 print(trace_id == trace.format_trace_id(wait.context.trace_id), len(wait.attributes))
-                print(len(reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics))
                 provider.add_span_processor(SpanProcessor())
                 client.lock(name).release()
                 print(submit.call_count)
         """)
-        self.assertEqual(output.split(), ["0", "True", "True", "True", "6", "2", "4"])
+        self.assertEqual(output.split(), ["0", "True", "True", "True", "6", "4"])
+
+    def test_release_does_not_wait_for_the_span_of_its_block(self) -> None:
+        output = self.run_program("""
+            from opentelemetry import trace
+            from opentelemetry.sdk.trace import TracerProvider
+            trace.set_tracer_provider(TracerProvider())
+            with client.lock(name) as lock:
+                with trace.get_current_span()._lock:  # as if a signal interrupted set_attribute
+                    lock.release()
+            print(client.holders(name))
+        """)
+        self.assertEqual(output.split(), ["[]"])
+
+    def test_caller_holds_no_mutex_that_a_flush_of_metrics_needs(self) -> None:
+        output = self.run_program("""
+            from opentelemetry import metrics, trace
+            from opentelemetry.sdk.metrics import AlwaysOnExemplarFilter, MeterProvider, export
+            from opentelemetry.sdk.trace import TracerProvider
+            trace.set_tracer_provider(TracerProvider())
+            class Filter(AlwaysOnExemplarFilter):
+                def should_sample(self, *_):
+                    print(threading.current_thread() is threading.main_thread())
+            metrics.set_meter_provider(MeterProvider([export.InMemoryMetricReader()], exemplar_filter=Filter()))
+            client.lock(name).release()
+        """)
+        self.assertEqual(output.split(), ["False", "False"])
