@@ -6,7 +6,7 @@
 //  1. All flows share a window of items in flight, which the first few outstanding items of each
 //     flow bypass. While a light flow is active, the window holds only about as much work as the
 //     cluster completes during one commit. It never holds fewer items than currently bypass it,
-//     or than the waiting flows could have bypassed it with.
+//     or than the light flows that wait could have bypassed it with.
 //  2. The total size of all items in flight is limited.
 //
 // Items that exceed a limit wait, and continue in round-robin order on two levels: among groups,

@@ -38,9 +38,10 @@ type Queue[T any] struct {
 	now      time.Time     // arrival time of the latest item
 	// light holds the last two distinct light flows, newest first. The newest may turn out to be
 	// the start of a burst.
-	light       [2]activity[T]
-	dispatching bool // a call to dispatchLocked is in progress
-	stopped     bool
+	light        [2]activity[T]
+	lightWaiters int  // number of light flows with items in the backlog
+	dispatching  bool // a call to dispatchLocked is in progress
+	stopped      bool
 }
 
 // Flow holds the waiting items of one producer, which are dispatched in FIFO order. The zero value
@@ -49,6 +50,7 @@ type Flow[T any] struct {
 	backlog, ready fifo[T]
 	outstanding    int // number of items that were pushed but are not done
 	heavyUntil     time.Time
+	isLightWaiter  bool // the flow counts toward Queue.lightWaiters
 }
 
 // activity records that a light flow counts as active until the given time.
@@ -83,6 +85,7 @@ func (q *Queue[T]) Push(group string, flow *Flow[T], value T, size int, now time
 		it.inWindow = true
 	default:
 		q.backlog.push(&flow.backlog, it)
+		q.updateWaiterLocked(flow)
 		q.mu.Unlock()
 		return
 	}
@@ -129,6 +132,17 @@ func (q *Queue[T]) markLightLocked(flow *Flow[T], now time.Time) {
 	q.light[0] = activity[T]{flow, now.Add(activityPeriod)}
 }
 
+// updateWaiterLocked updates lightWaiters after the backlog of a flow has changed.
+func (q *Queue[T]) updateWaiterLocked(flow *Flow[T]) {
+	if flow.isLightWaiter {
+		q.lightWaiters--
+	}
+	flow.isLightWaiter = len(flow.backlog.items) > 0 && !q.now.Before(flow.heavyUntil)
+	if flow.isLightWaiter {
+		q.lightWaiters++
+	}
+}
+
 // SetBaseLatency reports the latency of a commit without a queue. The window follows it at once,
 // whereas its own measurements take seconds to follow a cluster that slows down.
 func (q *Queue[T]) SetBaseLatency(d time.Duration) { q.base.Store(int64(d)) }
@@ -140,8 +154,8 @@ func (q *Queue[T]) admitLocked() bool {
 		q.window.admitUnlimited()
 		return true
 	}
-	// A flow must not lose its share by waiting. The batches would shrink just as the load peaks.
-	atLeast := max(q.bypassed, maxBypassItems*q.backlog.flows)
+	// A light flow must not lose its share by waiting, or batches would shrink as the load peaks.
+	atLeast := max(q.bypassed, maxBypassItems*q.lightWaiters)
 	return q.stopped || q.window.admit(q.now.Before(q.light[0].until), atLeast)
 }
 
@@ -196,6 +210,7 @@ func (q *Queue[T]) dispatchLocked() {
 func (q *Queue[T]) nextLocked() (next item[T], ok bool) {
 	for !q.backlog.isEmpty() && q.admitLocked() {
 		it := q.backlog.pop()
+		q.updateWaiterLocked(it.flow)
 		it.inWindow = true
 		if q.ready.isEmpty() && q.hasCapacityLocked() {
 			return it, true

@@ -247,6 +247,25 @@ func TestWaitingFlowsKeepTheirBypassShare(t *testing.T) {
 	})
 }
 
+func TestHeavyFlowsDoNotEnlargeTheWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, light, heavy := newTestQueue(), new(Flow[string]), make([]Flow[string], 10)
+		for round := range 100 {
+			for i := range heavy {
+				for heavy[i].outstanding < 4*maxLightItems {
+					q.push("", &heavy[i], "", 1)
+				}
+			}
+			q.push("", light, "", 1)
+			if round >= 70 && q.window.inFlight > minWindow {
+				t.Fatalf("the light flow waits for %d items, want at most %d", q.window.inFlight, minWindow)
+			}
+			time.Sleep(time.Millisecond)
+			q.commit()
+		}
+	})
+}
+
 // TestItemDoesNotOvertakeDispatch pushes an item after the previous item of its flow has left the
 // queue, but before the callback has processed it.
 func TestItemDoesNotOvertakeDispatch(t *testing.T) {

@@ -8,7 +8,6 @@ const quantum = 16 << 10
 type roundRobin[T any] struct {
 	activeGroups []*group[T]          // groups with waiting items, in round-robin order
 	groups       map[string]*group[T] // the active groups by name
-	flows        int                  // number of flows with waiting items
 }
 
 // group is a set of flows that have waiting items and share one quantum.
@@ -45,7 +44,6 @@ func (r *roundRobin[T]) push(f *fifo[T], it item[T]) {
 			r.activeGroups = append(r.activeGroups, g)
 		}
 		g.flows = append(g.flows, f)
-		r.flows++
 	}
 	f.items = append(f.items, it)
 }
@@ -62,7 +60,6 @@ func (r *roundRobin[T]) pop() item[T] {
 	case len(f.items) == 0:
 		f.items, f.quantumUsed = nil, 0
 		g.flows = dropFirst(g.flows)
-		r.flows--
 	case f.quantumUsed >= quantum:
 		f.quantumUsed = 0
 		g.flows = append(dropFirst(g.flows), f)
