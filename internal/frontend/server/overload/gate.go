@@ -6,9 +6,13 @@ import (
 )
 
 const (
-	// reserveDivisor determines the reserve, as a fraction of the limit. The only request of a flow
-	// may use the reserve instead of waiting, so a flood barely delays a light client.
+	// reserveDivisor determines the reserve, as a fraction of the limit. A light flow may use the
+	// reserve instead of waiting, so a flood barely delays it.
 	reserveDivisor = 4
+
+	// maxLightRequests is the number of requests that a light flow may have in progress. A flood
+	// slows down commits, so even the requests of a light client overlap.
+	maxLightRequests = 8
 
 	// crowdFactor is the number of waiting flows, as a multiple of the limit, above which a round
 	// may take longer than callers wait.
@@ -32,7 +36,7 @@ type Gate[K comparable, T any] struct {
 	limit     limit
 	inReserve int
 	waiting   queue[K, T]
-	admitting bool // a call to admitLocked is in progress
+	admitting *Flow[K, T] // flow of the request that admitLocked is admitting, or nil
 
 	// delayedFrom and delayedUntil bound the latest period in which delayed requests were admitted.
 	delayedFrom, delayedUntil time.Duration
@@ -68,9 +72,9 @@ func (g *Gate[K, T]) Push(group string, f *Flow[K, T], key K, value T, arrivedAt
 	now := arrivedAt.Sub(g.epoch)
 	g.mu.Lock()
 	// The request that admitLocked is admitting may be an earlier request of this flow.
-	passes := g.waiting.flows == 0 && !g.admitting && g.limit.tryStart(now)
-	isAlone := f.inProgress == 0 && f.requests.Len() == 0
-	if passes || (isAlone && g.inReserve*reserveDivisor < int(g.limit.value)) {
+	passes := g.waiting.flows == 0 && g.admitting == nil && g.limit.tryStart(now)
+	isLight := f.inProgress < maxLightRequests && f.requests.Len() == 0 && g.admitting != f
+	if passes || (isLight && g.inReserve*reserveDivisor < int(g.limit.value)) {
 		t := g.newTicketLocked(f, now)
 		if !passes {
 			t.inReserve = true
@@ -121,10 +125,9 @@ func (g *Gate[K, T]) Done(t Ticket[K, T], sentAt time.Time, load Load) {
 // admitLocked admits waiting requests while the limit allows it. It releases the mutex around each
 // call to admit.
 func (g *Gate[K, T]) admitLocked() {
-	if g.admitting { // prevents recursion when admit calls Done
+	if g.admitting != nil { // prevents recursion when admit calls Done
 		return
 	}
-	g.admitting = true
 	for g.waiting.flows > 0 {
 		now := time.Since(g.epoch)
 		if !g.limit.tryStart(now) {
@@ -137,11 +140,12 @@ func (g *Gate[K, T]) admitLocked() {
 		f, values := g.waiting.pop(now, g.waiting.flows > crowdFactor*int(g.limit.value))
 		t := g.newTicketLocked(f, now)
 		t.Retries, t.Waited = values[1:], true
+		g.admitting = f
 		g.mu.Unlock()
 		g.admit(values[0], t)
 		g.mu.Lock()
 	}
-	g.admitting = false
+	g.admitting = nil
 }
 
 // IsOverloaded reports whether requests have been waiting for longer than a burst would explain.
