@@ -42,7 +42,8 @@ func lockdArgs(c *cluster, i int) []string {
 		seeds = append(seeds, c.address(n, gossipPort))
 	}
 	return service.LockdArgs(c.Nodes, i, "--join="+strings.Join(seeds, ","), "--listen-gossip="+seeds[i],
-		"--gossip-key-file="+filepath.Join(c.Dir, gossipKeyFile))
+		"--gossip-key-file="+filepath.Join(c.Dir, gossipKeyFile),
+		"--insecure") // the network is private, and etcd runs without TLS too
 }
 
 func lockdStatus(ctx context.Context, d dialFunc, n *rig.Node) (service.Status, error) {
