@@ -23,7 +23,9 @@ var tracingTrials = []trial{tracingTrial("go", 32), tracingTrial("python", 1), t
 func tracingTrial(interfaceName string, lanes int) trial {
 	via, name := interfaceByName(interfaceName), "tracing-"+interfaceName
 	run := func(ctx context.Context, c *cluster, s scale, j job) (_ metrics, err error) {
-		const warmups, windows = 5, 20
+		const windows = 20
+		window := s.Window / windows
+		warmups := int(s.JITWarmup / window) // Node.js compiles for seconds
 		empty := &stage{cluster: c, via: via}
 		defer func() { err = errors.Join(err, empty.close(ctx)) }()
 		if err := empty.open(ctx, j); err != nil {
@@ -34,7 +36,7 @@ func tracingTrial(interfaceName string, lanes int) trial {
 			var cpu [3]float64
 			// The worker with tracing starts first, because it records the spans for the other.
 			for i, o := range []operation{{name: "traced", traced: true}, {name: pairOperation}, {name: "replayed"}} {
-				used, err := empty.measure(ctx, o, lanes, s.Window/windows)
+				used, err := empty.measure(ctx, o, lanes, window)
 				if err != nil {
 					return nil, err
 				}

@@ -16,7 +16,7 @@ import (
 type scale struct {
 	Warmup     time.Duration
 	Window     time.Duration // measurement window under load
-	JITWarmup  time.Duration // Warmup for the throughput of TypeScript clients
+	JITWarmup  time.Duration // Warmup for TypeScript clients and for the tracing trials
 	JVMWarmup  time.Duration // Warmup for Java clients and for ZooKeeper
 	GCWait     time.Duration `json:"Settle"` // wait after a forced garbage collection
 	IdleWarmup time.Duration // wait for the work caused by connecting idle sessions to finish
