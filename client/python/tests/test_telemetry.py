@@ -278,7 +278,10 @@ class ExitTest(test_exit.ProgramTest):
             class Filter(AlwaysOnExemplarFilter):
                 def should_sample(self, *_):
                     print(threading.current_thread() is threading.main_thread())
-            metrics.set_meter_provider(MeterProvider([export.InMemoryMetricReader()], exemplar_filter=Filter()))
+            reader = export.InMemoryMetricReader()
+            metrics.set_meter_provider(MeterProvider([reader], exemplar_filter=Filter()))
             client.lock(name).release()
+            lockd._outbox.spans.flush()
+            print(len(reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics))
         """)
-        self.assertEqual(output.split(), ["False", "False"])
+        self.assertEqual(output.split(), ["False", "False", "2"])
