@@ -133,12 +133,12 @@ func (v *verifier) finish(lock string, q *query) {
 	close(q.done)
 }
 
-// A queryContext hides the values of a caller's context. If they affected a shared query, such as by
-// selecting a tenant, the query could admit the token of another caller.
+// A queryContext hides the values of a caller's context. If they affected a shared query, such as
+// by selecting a tenant, the query could admit the token of another caller.
 type queryContext struct{ context.Context }
 
-// Value returns only a trace span, and the context that verify has derived, by which package context
-// finds the cause of a cancellation.
+// Value returns only a trace span, and the context that verify has derived, by which package
+// context finds the cause of a cancellation.
 func (c queryContext) Value(key any) any {
 	switch v := c.Context.Value(key).(type) {
 	case interface{ IsRecording() bool }:
