@@ -63,6 +63,7 @@ class Interrupter:
                 return None
             self._has_begun = self._root is not None or frame.f_code not in _JOB_CODES
             self._root = self._root or frame
+            frame.f_trace = self._trace  # since Python 3.13, the next line has no effect without it
             frame.f_trace_opcodes = self._unit == "opcode"
         elif event == "return" and frame is self._root:
             self._root = None
@@ -169,7 +170,8 @@ class ThreadTest(LoanTest):
         before = len(os.listdir("/proc/self/fd"))
         self.other.lock(self.name).release()
         self.count_wakeups(self.other, lambda: self.other.get(self.name))
-        self.assertLessEqual(len(os.listdir("/proc/self/fd")) - before, 5)
+        extra = 0 if hasattr(os, "eventfd") else 1  # Python 3.9 wakes the engine through a pipe
+        self.assertLessEqual(len(os.listdir("/proc/self/fd")) - before, 5 + extra)
 
     def test_loop_without_descriptors_is_collected_quietly(self) -> None:
         for name in "_new_poll", "_Pipe":
