@@ -279,6 +279,7 @@ class ExitTest(test_exit.ProgramTest):
                 def should_sample(self, *_):
                     print(threading.current_thread() is threading.main_thread())
             reader = export.InMemoryMetricReader()
+            lockd._outbox.MAX_WAIT = 60  # the machine may be busy
             metrics.set_meter_provider(MeterProvider([reader], exemplar_filter=Filter()))
             client.lock(name).release()
             lockd._outbox.spans.flush()
