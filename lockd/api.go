@@ -25,6 +25,7 @@ func (n *node) openAPI() {
 			}
 			return errJoining
 		},
+		HasLeader:  func() bool { return n.member.tracker.Current().HasLeader() },
 		AwaitStale: func(ctx context.Context) error { return n.member.clients.AwaitStale(ctx) },
 		Address:    n.ports.advertisedClient,
 		Connect: func(ctx context.Context, from net.Addr, names []string) (net.Conn, error) {

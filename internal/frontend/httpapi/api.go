@@ -48,6 +48,8 @@ type Options struct {
 	HasLeft func(r *http.Request) bool
 	// Ready returns an error if the node is not serving clients.
 	Ready func() error
+	// HasLeader reports whether the node has a current leader. It must not block.
+	HasLeader func() bool
 	// AwaitStale blocks until the node has stopped receiving changes or ctx is done, and returns
 	// the reason.
 	AwaitStale func(ctx context.Context) error
