@@ -2,6 +2,7 @@ package lockd
 
 import (
 	"context"
+	"slices"
 
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -15,6 +16,9 @@ type clusterReport struct {
 
 	// Versions maps the IDs of the responsive members to their lockd versions.
 	Versions map[string]string `json:"versions,omitempty"`
+	// Unreachable lists the sorted names of the members that did not respond to a poll for this
+	// report. It is empty if the node has a leader.
+	Unreachable []string `json:"unreachable,omitempty"`
 }
 
 // publicStatus contains the fields of NodeStatus that a caller without the admin permission can
@@ -50,16 +54,39 @@ func (n *node) clusterReport(ctx context.Context, identity *access.Identity) (an
 		return nil, err
 	}
 	report := clusterReport{Status: status, Gossip: []GossipMember{}}
+	hasLeader := status.LeaderID != ""
+	var builds map[string]string
+	if !hasLeader {
+		if builds, err = n.member.cluster.PollBuilds(ctx); err != nil {
+			return nil, err
+		}
+		report.Unreachable = unreachableNames(status.Nodes, builds)
+	}
 	if identity != nil && !identity.AllowsAny(access.Admin) {
 		report.Status, report.Restricted = newPublicStatus(&status, identity), true
 		return report, nil
 	}
 	report.Gossip = append(report.Gossip, n.gossipMembers()...)
+	if !hasLeader { // a request for the health report would wait for a leader
+		report.Versions = builds
+		return report, nil
+	}
 	report.Versions = n.member.cluster.Builds(ctx)
-	if health, err := n.health(ctx); err == nil { // on error, Status shows that there is no leader
+	if health, err := n.health(ctx); err == nil { // an error means that the leader is unavailable
 		report.Health = health
 	}
 	return report, nil
+}
+
+// unreachableNames returns the sorted names of the members whose IDs are missing from builds.
+func unreachableNames(members []NodeState, builds map[string]string) (names []string) {
+	for _, m := range members {
+		if _, hasResponded := builds[m.ID]; !hasResponded {
+			names = append(names, m.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 func newPublicStatus(s *NodeStatus, identity *access.Identity) publicStatus {

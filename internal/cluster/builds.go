@@ -37,20 +37,29 @@ func (n *Node) Builds(ctx context.Context) map[string]string {
 		return builds
 	}
 	// Other callers share the result, so the poll continues if this caller cancels.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), buildsTimeout)
-	defer cancel()
-	s, _, err := n.Raft.Status(ctx)
+	polled, err := n.PollBuilds(context.WithoutCancel(ctx))
 	if err != nil {
 		return builds
 	}
-	builds = make(map[string]string)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.builds = polled
+	return polled
+}
+
+// PollBuilds is like [Node.Builds], but always polls the members and does not use the cache.
+func (n *Node) PollBuilds(ctx context.Context) (map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, buildsTimeout)
+	defer cancel()
+	s, _, err := n.Raft.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	builds := make(map[string]string)
 	for id, info := range n.pollMembers(ctx, s.Config.Peers()) {
 		builds[id.String()] = info.Version
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.builds = builds
-	return builds
+	return builds, nil
 }
 
 // pollMembers queries the given nodes concurrently. The result omits those that do not respond.

@@ -3,9 +3,13 @@ package httpapi_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
 )
 
 // TestReports checks the endpoints for history, token checks, statistics, sessions and cluster
@@ -85,5 +89,43 @@ func TestReports(t *testing.T) {
 		if n.doJSON("GET", "/v1/cluster", "", &cluster); cluster.Status.Role != "leader" || cluster.Health.Voters != 1 {
 			t.Errorf("cluster: got %+v, want a leader and one voter", cluster)
 		}
+	})
+}
+
+// TestClusterWithoutLeaderListsUnreachableMembers stops n2, which then refuses connections, and
+// isolates n3, which then does not respond at all.
+func TestClusterWithoutLeaderListsUnreachableMembers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var rules lockd.Config
+		withRules(t)(0, &rules)
+		c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP, testcluster.BubbleAccess(t, rules.AccessFile))
+		n := connect(t, c, 0)
+		check := func(want ...string) {
+			t.Helper()
+			for _, identity := range []string{"root", "monitor"} {
+				var report struct{ Unreachable []string }
+				start := time.Now()
+				status := n.doJSON("GET", "/v1/cluster", "", &report, "Authorization", "Bearer "+identity)
+				if status != http.StatusOK || !slices.Equal(report.Unreachable, want) {
+					t.Errorf("%s: got %d %+v, want 200 and unreachable %q", identity, status, report, want)
+				}
+				if elapsed := time.Since(start); len(want) > 0 && elapsed > 1100*time.Millisecond {
+					t.Errorf("%s: the response took %v, want about 1s at most", identity, elapsed)
+				}
+			}
+		}
+		check() // fills the cache of versions
+		c.Stop(1)
+		time.Sleep(2 * time.Second)
+		check()
+		c.Isolate("n3")
+		time.Sleep(3 * time.Second)
+		check("n2", "n3")
+		time.Sleep(time.Minute) // the cache expires
+		check("n2", "n3")
+		c.Reconnect("n3")
+		time.Sleep(10 * time.Second)
+		check()
 	})
 }
