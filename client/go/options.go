@@ -113,7 +113,7 @@ func Stale() ReadOption { return func(r *readOptions) { r.stale = true } }
 // 1 to 1000, and the default is 100. A listing rejects the option; see [PageSize].
 func Limit(n int) ReadOption { return func(r *readOptions) { r.limit, r.hasLimit = n, true } }
 
-// HeldBy restricts [Client.List] to locks with a holder whose identity contains text.
+// HeldBy restricts [Client.List] to locks with a holder whose identity contains text, ignoring case.
 //
 // HeldBy, [HeldOn] and [HeldFor] can be combined. Each [Summary] then describes the first holder
 // that matches all of them.

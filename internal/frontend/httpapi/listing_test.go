@@ -94,3 +94,17 @@ func TestGetSession(t *testing.T) {
 		n.checkStatus(http.StatusBadRequest, "GET", "/v1/sessions/12", "")
 	})
 }
+
+func TestHolderFilterIgnoresCase(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t)
+		n.doJSON("POST", "/v1/locks/a", `{"identity":"Nightly-Ärger"}`, nil)
+		for text, want := range map[string]int{"Nightly": 1, "nIGHTLY": 1, "%C3%A4RGER": 1, "daily": 0} {
+			var l listResponse
+			if n.doJSON("GET", "/v1/locks?held_by="+text, "", &l); len(l.names()) != want {
+				t.Errorf("held_by=%s: got locks %q, want %d", text, l.names(), want)
+			}
+		}
+	})
+}

@@ -23,7 +23,7 @@ type List struct {
 	FilterByHolder bool `optional:"true"`
 	// Host is the holder's host name, with or without the domain. An empty string matches any host.
 	Host    string        `wire:"256" optional:"true"`
-	Holder  string        `wire:"1024" optional:"true"` // substring of the holder's identity
+	Holder  string        `wire:"1024" optional:"true"` // substring of the holder's identity, ignoring case
 	HeldFor time.Duration `optional:"true"`             // minimum duration of the hold
 
 	// WithLiveness is true to request the liveness of the holder in each summary.

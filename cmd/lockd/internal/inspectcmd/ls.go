@@ -85,7 +85,9 @@ func lsCommand(p *command.Program) *cli.Command {
 			prefixFlag(),
 			&cli.StringFlag{Name: "search", Usage: "Show only locks whose name contains `TEXT`, ignoring case"},
 			&cli.StringFlag{Name: "host", Usage: "Show only locks held from `HOST` (short or fully qualified name)"},
-			&cli.StringFlag{Name: "holder", Usage: "Show only locks whose holder's identity contains `TEXT`"},
+			&cli.StringFlag{
+				Name: "holder", Usage: "Show only locks whose holder's identity contains `TEXT`, ignoring case",
+			},
 			&cli.DurationFlag{Name: "older-than", Usage: "Show only locks held for longer than `DURATION`"},
 			staleFlag(),
 		},

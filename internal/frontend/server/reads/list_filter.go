@@ -18,12 +18,13 @@ const (
 type listFilter struct {
 	req    *wire.List
 	search string                                  // req.Search in lowercase
+	holder string                                  // req.Holder in lowercase
 	age    func(since time.Duration) time.Duration // returns the time elapsed since a cluster time
 	cost   int
 }
 
 func newListFilter(req *wire.List, age func(time.Duration) time.Duration) listFilter {
-	return listFilter{req: req, search: strings.ToLower(req.Search), age: age}
+	return listFilter{req: req, search: strings.ToLower(req.Search), holder: strings.ToLower(req.Holder), age: age}
 }
 
 // match reports whether a lock passes the filters, and returns its oldest active hold that does.
@@ -58,7 +59,7 @@ func (f *listFilter) matchesClient(metadata []byte) bool {
 	f.cost += decodeCost
 	m, err := wire.DecodeMetadata(metadata)
 	return err == nil && (f.req.Host == "" || sameHost(f.req.Host, m.Host)) &&
-		strings.Contains(m.Identity, f.req.Holder)
+		(f.holder == "" || strings.Contains(strings.ToLower(m.Identity), f.holder))
 }
 
 // sameHost compares host names. The domains are ignored unless both names are fully qualified.
