@@ -1,6 +1,10 @@
 package apitypes
 
-import client "github.com/lockd/lockd/client/go"
+import (
+	"strings"
+
+	client "github.com/lockd/lockd/client/go"
+)
 
 // JobTableFullWarning states the effect of a full job table.
 const JobTableFullWarning = "the job table is full, so new jobs are rejected or not monitored"
@@ -12,7 +16,7 @@ const JobTableFullHint = "remove retired jobs with lockd jobs forget NAME, and k
 type JobTable struct {
 	Now  string `json:"now"`
 	Full bool   `json:"full"`
-	// Total and Failing count the jobs of all pages, before any filter by status.
+	// Total and Failing count the matching jobs of all pages, before any filter by status.
 	Total   int   `json:"total"`
 	Failing int   `json:"total_failing"`
 	Jobs    []Job `json:"jobs"`
@@ -53,6 +57,9 @@ type ForgottenJobs struct {
 
 // A JobFilter selects a part of a job table. The zero value selects all jobs.
 type JobFilter struct {
+	// Search is a text that the job's name, or the host or identity of its last or current run, must
+	// contain, ignoring case. An empty string matches all jobs.
+	Search      string
 	OnlyFailing bool
 	After       string // name after which the selection starts
 	Limit       int    // maximum number of jobs; 0 means no limit
@@ -60,8 +67,13 @@ type JobFilter struct {
 
 // NewJobTable converts the selected part of a job table to its JSON type.
 func NewJobTable(t client.JobTable, filter JobFilter) JobTable {
-	out := JobTable{Now: FormatTimeMillis(t.Now), Full: t.Full, Total: len(t.Jobs), Jobs: []Job{}}
+	out := JobTable{Now: FormatTimeMillis(t.Now), Full: t.Full, Jobs: []Job{}}
+	search := strings.ToLower(filter.Search)
 	for _, j := range t.Jobs {
+		if search != "" && !jobContains(&j, search) {
+			continue
+		}
+		out.Total++
 		isFailing := j.Status.Failing()
 		if isFailing {
 			out.Failing++
@@ -75,6 +87,15 @@ func NewJobTable(t client.JobTable, filter JobFilter) JobTable {
 		}
 	}
 	return out
+}
+
+// jobContains reports whether j matches [JobFilter.Search]. The search must be in lowercase.
+func jobContains(j *client.Job, search string) bool {
+	contains := func(s string) bool { return strings.Contains(strings.ToLower(s), search) }
+	runContains := func(r *client.JobRun) bool {
+		return r != nil && (contains(r.Holder.Host) || contains(r.Holder.Identity))
+	}
+	return contains(j.Name) || runContains(j.Last) || runContains(j.Running)
 }
 
 // NewJob converts a job to its JSON type.

@@ -14,6 +14,7 @@ func (a *API) listJobs(req *request) (*response, error) {
 	var params struct {
 		Name    string    `json:"name"`
 		Prefix  string    `json:"prefix"`
+		Search  string    `json:"search"`
 		Failing bool      `json:"failing"`
 		After   string    `json:"after"`
 		Limit   pageLimit `json:"limit"`
@@ -35,7 +36,9 @@ func (a *API) listJobs(req *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	filter := apitypes.JobFilter{OnlyFailing: params.Failing, After: params.After, Limit: int(params.Limit)}
+	filter := apitypes.JobFilter{
+		Search: params.Search, OnlyFailing: params.Failing, After: params.After, Limit: int(params.Limit),
+	}
 	return jsonResponse(apitypes.NewJobTable(table, filter))
 }
 

@@ -73,15 +73,57 @@ func TestJobListIsFilteredAndPaged(t *testing.T) {
 			"failing&limit=2":         "[ab c] 3/5 c",
 			"failing&limit=2&after=c": "[d] 3/5 ",
 		} {
-			var table apitypes.JobTable
-			n.doJSON("GET", "/v1/jobs?"+query, "", &table)
-			var names []string
-			for _, job := range table.Jobs {
-				names = append(names, job.Name)
-			}
-			if got := fmt.Sprintf("%s %d/%d %s", names, table.Failing, table.Total, table.Next); got != want {
+			if got := n.describeJobs(query); got != want {
 				t.Errorf("%q: got %q, want %q", query, got, want)
 			}
 		}
 	})
+}
+
+func TestJobSearchMatchesNamesAndRuns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t)
+		start := func(name, identity string) (url string) {
+			var l lease
+			body := fmt.Sprintf(`{"expect_every":"1h","identity":%q}`, identity)
+			n.doJSON("POST", "/v1/locks/"+name, body, &l)
+			return l.URL
+		}
+		n.doJSON("DELETE", start("Backup", "Ann@DB-1")+"?exit_code=1", "", nil)
+		n.doJSON("DELETE", start("export", "Bob@DB-2")+"?exit_code=0", "", nil)
+		start("export", "Zoë@Web-1")
+		start("report", "Cy@Web-2")
+		for query, want := range map[string]string{
+			"search=":                "[Backup export report] 1/3 ",
+			"search=bACK":            "[Backup] 1/1 ",
+			"search=aNN":             "[Backup] 1/1 ",
+			"search=bob":             "[export] 0/1 ",
+			"search=ZO%C3%8B":        "[export] 0/1 ",
+			"search=web":             "[export report] 0/2 ",
+			"search=web&prefix=r":    "[report] 0/1 ",
+			"search=db-&failing":     "[Backup] 1/2 ",
+			"search=db-&limit=1":     "[Backup] 1/2 Backup",
+			"search=db-&after=Bacon": "[export] 1/2 ",
+			"search=back&limit=1":    "[Backup] 1/1 ",
+			"search=127.0.0":         "[Backup export report] 1/3 ", // the host
+			"search=none":            "[] 0/0 ",
+		} {
+			if got := n.describeJobs(query); got != want {
+				t.Errorf("%q: got %q, want %q", query, got, want)
+			}
+		}
+	})
+}
+
+// describeJobs returns the names, the totals and the cursor in the response to a query for jobs.
+func (n *testNode) describeJobs(query string) string {
+	n.t.Helper()
+	var table apitypes.JobTable
+	n.doJSON("GET", "/v1/jobs?"+query, "", &table)
+	var names []string
+	for _, job := range table.Jobs {
+		names = append(names, job.Name)
+	}
+	return fmt.Sprintf("%s %d/%d %s", names, table.Failing, table.Total, table.Next)
 }
