@@ -104,6 +104,8 @@ export interface Holder extends LockRequest, Result {
 
 export interface Waiter extends LockRequest {
   waited_ms: number;
+  /** True if the request is that of a job's standby. */
+  standby?: boolean;
   priority?: number;
   slot_count?: number;
 }
@@ -323,6 +325,8 @@ export interface Cluster {
     warnings?: { check: string; message: string; advice: string }[];
   } | null;
   restricted?: boolean;
+  /** Names of the nodes that do not respond. It is set only without a leader. */
+  unreachable?: string[];
   /** The lockd version of each responsive node, by ID. */
   versions?: Record<string, string>;
 }
@@ -333,6 +337,7 @@ export interface Me {
   /** Whether access rules are enabled. */
   rules: boolean;
   may?: { verb: string; prefix: string }[];
+  no_leader?: boolean;
 }
 
 export interface Problem {

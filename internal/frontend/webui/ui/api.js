@@ -1,8 +1,7 @@
-// Client for the node's JSON API.
+// Client for the node's JSON API. Every request has a deadline.
 
 /**
  * @typedef {import('../types').Problem} Problem
- * @typedef {import('../types').Me} Me
  * @typedef {Record<string, string | number | undefined>} Query
  */
 
@@ -10,8 +9,8 @@
 // includes the path, because a proxy can publish several clusters under one origin.
 const credentialKey = `lockd-credential:${location.pathname}`;
 
-/** @type {Promise<Me> | undefined} */
-let cachedMe;
+// The deadline of a request, in milliseconds. The node itself gives up after ten seconds.
+const requestTimeout = 12_000;
 
 // The node's clock minus the browser's clock, in milliseconds. The Date header has a resolution of
 // one second, so small offsets are ignored.
@@ -21,7 +20,7 @@ const minClockOffset = 2_000;
 /** Returns the time on the node's clock, in Unix milliseconds. */
 export const serverNow = () => Date.now() + clockOffset;
 
-/** An error response from the API. Its message is the server's error text. */
+/** An error response from the node. Its message is the node's error text. */
 export class ApiError extends Error {
 	/**
 	 * @param {number} status
@@ -42,80 +41,79 @@ export const hasCredential = () => sessionStorage.getItem(credentialKey) !== nul
 export function setCredential(credential) {
 	if (credential) sessionStorage.setItem(credentialKey, credential);
 	else sessionStorage.removeItem(credentialKey);
-	cachedMe = undefined;
 }
 
 /**
- * Sends a request. Throws an ApiError if the response has an error status.
+ * @typedef {object} Options
+ * @property {AbortSignal} [signal]
+ * @property {number} [timeout] In milliseconds. It includes reading the response.
+ * @property {string} [credential] Replaces the stored credential.
+ * @property {object} [body] Makes the request a POST.
+ */
+
+/**
+ * Sends a request and reads its response. Throws an ApiError if the node rejects the request, and
+ * another error if the node cannot be reached.
+ * @template T
  * @param {string} path URL-encoded path relative to /v1
  * @param {Query} query
- * @param {RequestInit} options
+ * @param {Options} options
+ * @param {(response: Response) => Promise<T>} read
  */
-async function request(path, query, options) {
-	const params = Object.entries(query)
-		.filter(([, value]) => value !== undefined)
-		.map(([key, value]) => [key, String(value)]);
-	const headers = new Headers(options.headers);
-	const credential = sessionStorage.getItem(credentialKey);
-	if (credential !== null) headers.set('Authorization', `Bearer ${credential}`);
-	/** @type {Response} */
-	let response;
-	try {
-		response = await fetch(`v1/${path}${params.length ? `?${new URLSearchParams(params)}` : ''}`, {
-			...options,
-			headers,
-		});
-	} catch (e) {
-		if (options.signal?.aborted) throw e;
-		throw new Error('The node is not responding.');
+async function request(path, query, options, read) {
+	const { signal, body, timeout = requestTimeout, credential = sessionStorage.getItem(credentialKey) } = options;
+	const params = new URLSearchParams(
+		Object.entries(query).flatMap(([key, value]) => (value === undefined ? [] : [[key, String(value)]])),
+	);
+	const headers = new Headers(body && { 'Content-Type': 'application/json' });
+	if (credential) {
+		// A header consists of bytes, and credential files are in UTF-8.
+		const bytes = Array.from(new TextEncoder().encode(credential), (byte) => String.fromCharCode(byte));
+		headers.set('Authorization', `Bearer ${bytes.join('')}`);
 	}
-	const offset = Date.parse(response.headers.get('Date') ?? '') - Date.now();
-	clockOffset = Math.abs(offset) >= minClockOffset ? offset : 0;
-	if (!response.ok) throw new ApiError(response.status, await readProblem(response));
-	return response;
+	const deadline = AbortSignal.timeout(timeout);
+	/** @type {Error} */
+	let error;
+	try {
+		const response = await fetch(`v1/${path}${params.size ? `?${params}` : ''}`, {
+			...(body && { method: 'POST', body: JSON.stringify(body) }),
+			headers,
+			signal: signal ? AbortSignal.any([signal, deadline]) : deadline,
+			// A browser opens only six connections, so an urgent request must not wait behind others.
+			priority: timeout < requestTimeout ? 'high' : 'low',
+		});
+		const offset = Date.parse(response.headers.get('Date') ?? '') - Date.now();
+		clockOffset = Math.abs(offset) >= minClockOffset ? offset : 0;
+		if (response.ok) return await read(response);
+		error = await readError(response);
+	} catch (e) {
+		const isJunk = e instanceof SyntaxError; // such as the sign-in page of a proxy
+		error = new Error(isJunk ? 'The response is not from lockd. Reload the page.' : 'The node is not responding.');
+	}
+	throw error;
 }
 
 /**
  * Returns the error in a response. The node's Host and Origin checks respond with plain text, and
  * a proxy responds with its own page.
  * @param {Response} response
- * @returns {Promise<Problem>}
  */
-async function readProblem(response) {
-	const type = response.headers.get('Content-Type') ?? '';
-	if (type.includes('json')) return response.json().catch(() => ({}));
-	if (response.status >= 502) return { detail: `The proxy cannot reach the node (status ${response.status}).` };
-	return { detail: type.startsWith('text/plain') ? (await response.text()).trim() : '' };
+async function readError(response) {
+	const { status, headers } = response;
+	const type = headers.get('Content-Type') ?? '';
+	if (type.includes('json')) return new ApiError(status, await response.json());
+	if (status >= 502) return new Error(`The proxy cannot reach the node (status ${status}).`);
+	return new ApiError(status, { detail: type.startsWith('text/plain') ? (await response.text()).trim() : '' });
 }
 
 /**
- * Sends a GET request and returns the decoded response.
+ * Sends a request and returns the decoded response.
  * @param {string} path
- * @param {Query} [query]
- * @param {AbortSignal} [signal]
+ * @param {Query} query
+ * @param {Options} options
  * @returns {Promise<any>}
  */
-export const getJSON = async (path, query = {}, signal) => (await request(path, query, { signal })).json();
-
-/**
- * Sends a POST request and returns the decoded response.
- * @param {string} path
- * @param {object} body
- */
-export async function postJSON(path, body) {
-	const options = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) };
-	return (await request(path, {}, options)).json();
-}
-
-/**
- * Returns the user's identity and permissions. A successful result is cached.
- * @returns {Promise<Me>}
- */
-export const getMe = () =>
-	(cachedMe ??= getJSON('me').catch((e) => {
-		cachedMe = undefined;
-		throw e;
-	}));
+export const fetchJSON = (path, query, options) => request(path, query, options, (response) => response.json());
 
 /**
  * Returns the path and the query for an operation on a lock. A name with slashes or only dots goes
@@ -135,10 +133,8 @@ export function lockRequest(name, operation) {
  * @param {AbortSignal} signal
  * @returns {Promise<{ event: Promise<void> }>}
  */
-export async function watch(query, signal) {
-	const response = await request('watch', query, { signal });
-	return { event: firstEvent(response) };
-}
+export const watch = (query, signal) =>
+	request('watch', query, { signal }, async (response) => ({ event: firstEvent(response) }));
 
 /**
  * Resolves when a stream of server-sent events has a data line. Comments and IDs are skipped.

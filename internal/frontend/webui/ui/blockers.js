@@ -75,7 +75,9 @@ export function renderMainBlocker({ clients, main, isSummarized }) {
 }
 
 /** @param {Blockers} blockers */
-export const blockerDetails = ({ clients }) =>
-	clients
+export const blockerDetails = ({ clients }) => [
+	...clients
 		.slice(0, maxListedBlockers)
-		.map(({ hold, ms }) => detail(`Blocked for ${formatDuration(ms)} by`, clientLabel(hold)));
+		.map(({ hold, ms }) => detail(`Blocked for ${formatDuration(ms)} by`, clientLabel(hold))),
+	detail('Further blockers', clients.length > maxListedBlockers && formatNumber(clients.length - maxListedBlockers)),
+];

@@ -1,9 +1,9 @@
 // The confirmation dialog for breaking a hold, that is, forcing a client to give up a lock.
 
-import { lockRequest, postJSON } from './api.js';
+import { ApiError, fetchJSON, lockRequest } from './api.js';
 import { clientLabel, leaseNoun } from './client.js';
 import { h, userText } from './dom.js';
-import { elapsedTime, formatDuration } from './format.js';
+import { elapsedTime, formatDuration, pluralize } from './format.js';
 
 // When a hold is broken, a session gets a grace period in which to release it. A lease either runs
 // until it expires or ends immediately. A key without an expiry can only end immediately.
@@ -41,6 +41,22 @@ function describeChoices(holder) {
 }
 
 /**
+ * Lists what a break frees in addition to the lock of the page.
+ * @param {import('../types').Holder} holder
+ * @returns {import('./dom.js').Child[]}
+ */
+const describeFreed = ({ names, shards }) => [
+	names.length > 1 && h('p', {}, 'The break frees all of them:'),
+	names.length > 1 &&
+		h(
+			'ul',
+			{},
+			names.map((name) => h('li', {}, userText(name))),
+		),
+	shards && h('p', {}, `It is a member of this pool, and its ${pluralize(shards, 'shard')} will move.`),
+];
+
+/**
  * @param {import('../types').Lock} lock
  * @param {import('../types').Holder} holder
  */
@@ -64,22 +80,25 @@ export function showBreakDialog(lock, holder) {
 	const submitButton = h('button', { type: 'submit', class: 'danger' }, 'Break hold');
 	const audience = key || retained ? 'anyone' : 'the holder and to anyone';
 	const nextWaiter = lock.waiters[0];
+	const isSingle = holder.names.length <= 1;
+	const subject = isSingle ? 'the lock' : pluralize(holder.names.length, 'lock');
 	const dialog = h(
 		'dialog',
 		{ 'aria-labelledby': 'break-title' },
 		h(
 			'form',
 			{ onsubmit: handleSubmit },
-			h('h2', { id: 'break-title' }, 'Break the hold on ', userText(lock.name), '?'),
+			h('h2', { id: 'break-title' }, 'Break the hold on ', isSingle ? userText(lock.name) : subject, '?'),
 			h(
 				'p',
 				{},
 				clientLabel(holder),
-				' has held this lock for ',
+				` has held ${isSingle ? 'this lock' : 'these locks'} for `,
 				elapsedTime(holder.held_ms),
 				`. ${consequence}`,
 				nextWaiter && [' The next waiter is ', clientLabel(nextWaiter), '.'],
 			),
+			describeFreed(holder),
 			h('label', { for: 'reason' }, 'Reason'),
 			reason,
 			h('p', { id: 'reason-help', class: 'note' }, `Visible to ${audience} who inspects the lock.`),
@@ -98,15 +117,17 @@ export function showBreakDialog(lock, holder) {
 		try {
 			const timing = grace.value === 'now' ? { now: true } : { grace: grace.value };
 			const [path, target] = lockRequest(lock.name, 'break');
-			await postJSON(path, { ...target, token: holder.token, reason: reason.value, ...timing });
+			await fetchJSON(path, {}, { body: { ...target, token: holder.token, reason: reason.value, ...timing } });
 			const selectedLabel = grace.selectedOptions[0].text;
 			const result = hasNoGrace
-				? ` loses the lock ${selectedLabel}.`
-				: ` was asked to stop. It loses the lock if it does not stop within ${selectedLabel}.`;
+				? ` loses ${subject} ${selectedLabel}.`
+				: ` was asked to stop. It loses ${subject} if it does not stop within ${selectedLabel}.`;
 			document.getElementById('notice')?.replaceChildren(clientLabel(holder), result);
 			dialog.close();
 		} catch (error) {
-			errorMessage.replaceChildren(userText(/** @type {Error} */ (error).message));
+			const isRejected = error instanceof ApiError && error.status < 500;
+			const warning = isRejected ? '' : ' The break may still take effect.';
+			errorMessage.replaceChildren(userText(/** @type {Error} */ (error).message), warning);
 			submitButton.disabled = false;
 		}
 	}

@@ -1,8 +1,9 @@
 // Bar charts of the last hour, with one bar per minute.
 
-import { section } from './components.js';
+import { fetchJSON } from './api.js';
+import { loadSection, note } from './components.js';
 import { h, svg } from './dom.js';
-import { formatDuration, formatNumber, formatTime } from './format.js';
+import { formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 
 /**
  * @typedef {object} Point
@@ -15,10 +16,22 @@ const barCount = 60;
 const height = 40; // in SVG units; CSS scales the chart
 
 /**
+ * @param {string} name A lock, or '' for all locks.
+ * @param {AbortSignal} signal
+ */
+export const loadCharts = (name, signal) =>
+	loadSection(
+		'hour',
+		['Last hour ', h('small', {}, 'average of each minute')],
+		fetchJSON('timeline', { name: name || undefined }, { signal }),
+		(timeline) => renderCharts(timeline, Boolean(name)),
+	);
+
+/**
  * @param {import('../types').Timeline} timeline
  * @param {boolean} singleLock Whether the timeline is for one lock rather than for all locks.
  */
-export function renderCharts(timeline, singleLock) {
+function renderCharts(timeline, singleLock) {
 	const recentMinutes = timeline.minutes.slice(-barCount);
 	const lastIndex = recentMinutes.length - 1;
 	const lastStart = Date.now() - timeline.last_ms;
@@ -52,9 +65,7 @@ export function renderCharts(timeline, singleLock) {
 				h('td', {}, m.longestWait ? formatDuration(m.longestWait) : '–'),
 			),
 		);
-	return section(
-		'hour',
-		['Last hour ', h('small', {}, 'average of each minute')],
+	return [
 		h(
 			'div',
 			{ class: 'charts' },
@@ -73,7 +84,8 @@ export function renderCharts(timeline, singleLock) {
 			h('summary', {}, 'Show as table'),
 			h('table', {}, h('thead', {}, h('tr', {}, headers)), h('tbody', {}, rows)),
 		),
-	);
+		minutes.length < barCount && note(`This node has data for only ${pluralize(minutes.length, 'minute')}.`),
+	];
 }
 
 /** @param {number} n */

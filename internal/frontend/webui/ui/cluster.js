@@ -1,8 +1,8 @@
 // The cluster health summary and the node table.
 
-import { section } from './components.js';
+import { note, section } from './components.js';
 import { h, userText } from './dom.js';
-import { formatBytes, formatDuration, formatNumber, pluralize } from './format.js';
+import { formatBytes, formatDuration, formatList, formatNumber, pluralize } from './format.js';
 import { sortKey, table } from './table.js';
 
 /**
@@ -10,13 +10,17 @@ import { sortKey, table } from './table.js';
  * @typedef {{ critical: boolean, message: string, remedy: string }} Issue
  */
 
+/** @param {string[]} names */
+export const describeUnreachable = (names) =>
+	`${formatList(names)} ${names.length > 1 ? 'are' : 'is'} unreachable from this node.`;
+
 /**
  * Returns the cluster's problems, most severe first.
  * @param {Cluster} cluster
  * @returns {Issue[]}
  */
 function findIssues(cluster) {
-	const { status, health, restricted } = cluster;
+	const { status, health, restricted, unreachable = [] } = cluster;
 	// The margin is the number of further voter failures that the cluster can tolerate.
 	const { voters = 0, margin = 0, servers = [] } = health ?? {};
 	const nameOf = (/** @type {{ id: string }} */ s) => status.nodes.find((n) => n.id === s.id)?.name ?? s.id;
@@ -33,6 +37,13 @@ function findIssues(cluster) {
 			critical: true,
 			message: 'The cluster has no leader, so locks cannot be granted or released.',
 			remedy: 'A majority of the voters must be running and connected. Run lockd doctor on a node.',
+		});
+	}
+	if (unreachable.length > 0) {
+		issues.push({
+			critical: true,
+			message: describeUnreachable(unreachable),
+			remedy: `Start the missing nodes, or restore their connections to ${status.node}.`,
 		});
 	}
 	if (status.disk?.full) {
@@ -114,7 +125,7 @@ function describeQuorum({ voters, healthy_voters: healthy, margin, servers }) {
 
 /**
  * @param {Cluster} cluster
- * @param {string} attention A phrase about the holders and jobs that need attention, or ''.
+ * @param {string} attention A phrase about the holders, jobs and pools that need attention, or ''.
  * @param {number} standbys Number of waiters that are standbys of an election.
  */
 export function renderHealth(cluster, attention, standbys) {
@@ -124,7 +135,7 @@ export function renderHealth(cluster, attention, standbys) {
 	const headings = {
 		critical: 'Cluster is unhealthy',
 		warning: 'Cluster has warnings',
-		healthy: 'Cluster is healthy',
+		healthy: cluster.restricted ? 'Cluster has a leader' : 'Cluster is healthy',
 	};
 	const issueItems = issues.map(({ critical, message, remedy }) =>
 		h('li', { class: critical ? 'critical' : 'warning' }, userText(message), h('p', {}, userText(remedy))),
@@ -146,8 +157,7 @@ export function renderHealth(cluster, attention, standbys) {
 			headings[severity],
 			attention && `, ${severity === 'healthy' ? 'but' : 'and'} ${attention}`,
 		),
-		cluster.restricted &&
-			h('p', { class: 'lead' }, 'This only checks for a leader. Node health requires the admin permission.'),
+		cluster.restricted && h('p', { class: 'lead' }, 'Node health requires the admin permission.'),
 		health && h('p', { class: 'lead' }, describeQuorum(health)),
 		issues.length > 0 && h('ul', { class: 'issues' }, issueItems),
 		h('dl', { class: 'stats' }, stats),
@@ -169,17 +179,20 @@ function describeServerState(server) {
  * Combines the local status, the leader's health report and gossip into one record per node.
  * @param {Cluster} cluster
  */
-function mergeNodes({ status, gossip, health, versions }) {
+function mergeNodes({ status, gossip, health, versions, unreachable }) {
 	const nodes = status.nodes.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
 	return nodes.map((node) => {
 		const server = health?.servers.find((s) => s.id === node.id);
 		const member = gossip.find((g) => g.id === node.id);
+		// Without a leader, the node has just polled the members. Gossip notices a failure later.
+		const isUnreachable = unreachable?.includes(node.name);
+		const polled = unreachable && (isUnreachable ? 'unreachable' : 'reachable');
 		return {
 			name: node.name,
-			healthy: server?.fit ?? true,
+			healthy: server?.fit ?? !isUnreachable,
 			lag: server?.behind,
 			role: server?.role ?? (node.name === status.leader ? 'leader' : node.voter ? 'voter' : 'learner'),
-			state: server ? describeServerState(server) : (member?.status ?? 'unknown'),
+			state: server ? describeServerState(server) : (polled ?? member?.status ?? 'unknown'),
 			build: versions?.[node.id ?? ''] ?? member?.build ?? (node.name === status.node ? status.version : ''),
 		};
 	});
@@ -210,9 +223,7 @@ export function renderNodes(cluster) {
 		'nodes',
 		'Nodes',
 		table('Cluster nodes', columns, rows),
-		h(
-			'p',
-			{ class: 'note' },
+		note(
 			'Served by ',
 			userText(status.node),
 			freeBytes > 0 && `, which has ${formatBytes(freeBytes)} of free disk space`,

@@ -1,6 +1,7 @@
 // Components that are shared between views.
 
-import { serverNow } from './api.js';
+import { canSee, isSignedOut, signInButton } from './access.js';
+import { ApiError, serverNow } from './api.js';
 import { h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 import { periodAround } from './period.js';
@@ -80,25 +81,6 @@ export const section = (id, heading, ...children) =>
 	h('section', { 'aria-labelledby': id, 'data-key': id }, h('h2', { id }, heading), ...children);
 
 /**
- * @param {string} title
- * @param {[label: string, href: string, selected: boolean][]} links
- */
-export const filterBar = (title, links) =>
-	h(
-		'nav',
-		{ class: 'filters', 'aria-label': title },
-		h('span', {}, title),
-		links.map(([label, href, selected]) => h('a', { href, 'aria-current': selected && 'true' }, label)),
-	);
-
-/**
- * Renders an input with its label.
- * @param {string} label
- * @param {import('./dom.js').Props & { id: string }} props
- */
-export const field = (label, props) => h('div', {}, h('label', { for: props.id }, label), h('input', props));
-
-/**
  * Renders the length of a queue. The standbys of an election are not contention.
  * @param {number} count Number of waiters, without the standbys.
  * @param {number} [standbys]
@@ -134,29 +116,64 @@ export function timelineLink(name, start, to = serverNow(), from = start) {
 	return h('a', { class: 'time', href, 'data-sort': start }, formatTime(new Date(start), true));
 }
 
-/** @param {...Child} children */
-export const note = (...children) => h('p', { class: 'note' }, children);
+/** @param {...(Child | Child[])} children */
+export const note = (...children) => h('p', { class: 'note' }, ...children);
 
 /** @param {...Child} children */
 export const emptyState = (...children) => h('p', { class: 'empty' }, children);
 
 /**
- * Renders part of a view from a pending response. If the API rejects the request, it renders the
- * error instead of throwing it, because the rest of the view may still be available. A missing
- * credential and a network failure affect the whole view, so those errors are thrown.
+ * Says that the node has returned only the first holders, waiters or members of a lock.
+ * @param {number} shown
+ * @param {number} total
+ */
+export const renderOmitted = (shown, total) =>
+	total > shown &&
+	note(
+		`Showing the first ${formatNumber(shown)} of ${formatNumber(total)}. `,
+		h('a', { href: '#/sessions' }, 'Find the others by their sessions'),
+	);
+
+/**
+ * Renders the message for a list without entries. It claims that there are none only if the user
+ * may see all of them.
+ * @param {string} noun What the list contains, in the plural.
+ * @param {string} prefix Name prefix of the locks that the list covers.
+ * @param {...Child} message
+ */
+export function emptyList(noun, prefix, ...message) {
+	if (canSee(prefix)) return emptyState(...message);
+	if (isSignedOut()) return emptyState(signInButton(), ` to see ${noun}. None are visible without signing in.`);
+	return emptyState(`No ${noun} are visible to you. Your permissions cover only some names.`);
+}
+
+/**
+ * Renders part of a view from a response, which is undefined while it is loading. If the node
+ * rejects the request, it renders the error instead of throwing it, because the rest of the view
+ * may still be available. An unreachable node affects the whole view, so that error is thrown.
  * @template T
- * @param {Promise<T>} response
+ * @param {Promise<T | undefined>} response
  * @param {(data: T) => Child | Child[]} render
- * @param {boolean} [hideDenial] Renders nothing if access is denied. Use it if another section
- *   already shows the same error.
  * @returns {Promise<Child[]>}
  */
-export async function renderOrError(response, render, hideDenial = false) {
+export async function renderOrError(response, render) {
 	try {
-		return [render(await response)].flat();
+		const data = await response;
+		return data === undefined ? [emptyState('Loading…')] : [render(data)].flat();
 	} catch (e) {
-		const { status, message } = /** @type {import('./api.js').ApiError} */ (e);
-		if (status === undefined || status === 401) throw e;
-		return hideDenial && status === 403 ? [] : [emptyState(userText(message))];
+		if (!(e instanceof ApiError)) throw e;
+		if (e.status === 401) return [emptyState(signInButton(), ' to see this.')];
+		return [h('p', { class: e.status === 403 ? 'empty' : 'empty error' }, 'Not available: ', userText(e.message))];
 	}
 }
+
+/**
+ * Renders a section whose content comes from a response; see renderOrError.
+ * @template T
+ * @param {string} id
+ * @param {Child | Child[]} heading
+ * @param {Promise<T | undefined>} response
+ * @param {(data: T) => Child | Child[]} render
+ */
+export const loadSection = async (id, heading, response, render) =>
+	section(id, heading, await renderOrError(response, render));

@@ -20,6 +20,11 @@ const minBlockingLease = 5 * 60_000;
 // common among the threads of one client.
 const minSelfWait = 5000;
 
+// A queue is reported if it has this many waiters, and one has waited for this many milliseconds. A
+// queue that moves faster is only contention.
+export const minLongQueue = 5;
+const minLongWait = 5000;
+
 /**
  * Returns the findings for one holder.
  * @param {Holder} holder
@@ -138,10 +143,31 @@ export function diagnoseLock(lock) {
 		.filter((holder) => !holder.ended && !holder.retained)
 		.sort((a, b) => b.held_ms - a.held_ms);
 	const waiting = lock.waiting - countStandbys(lock);
-	return active.flatMap((holder, i) => {
-		const findings = diagnoseHolder(holder, waiting, i === 0 ? lock.why : undefined);
-		return [...findings, ...diagnoseSelfWait(lock, holder)].map((finding) => ({ ...finding, holder }));
+	const findings = active.flatMap((holder, i) => {
+		const own = diagnoseHolder(holder, waiting, i === 0 ? lock.why : undefined);
+		return [...own, ...diagnoseSelfWait(lock, holder)].map((finding) => ({ ...finding, holder }));
 	});
+	if (findings.length > 0 || active.length === 0 || lock.pool) return findings;
+	const longestWait = Math.max(...lock.waiters.map((waiter) => (isStandby(waiter) ? 0 : waiter.waited_ms)), 0);
+	return diagnoseQueue(waiting, longestWait).map((finding) => ({ ...finding, holder: active[0] }));
+}
+
+/**
+ * Reports a long queue. Call it only if no problem of a holder explains the queue.
+ * @param {number} waiting Number of waiters, without standbys.
+ * @param {number} longestWait In milliseconds.
+ * @returns {Finding[]}
+ */
+export function diagnoseQueue(waiting, longestWait) {
+	if (waiting < minLongQueue || longestWait < minLongWait) return [];
+	return [
+		{
+			severity: 'warning',
+			title: 'Long queue',
+			evidence: [`${pluralize(waiting, 'request')} have waited for up to ${formatDuration(longestWait)}`],
+			advice: 'Check whether the work of the holder is stuck. Otherwise, shorten the holds or split the lock.',
+		},
+	];
 }
 
 /**
@@ -170,14 +196,18 @@ function diagnoseSelfWait({ slots, holders, waiters }, { session, mode, liveness
 	];
 }
 
+/** @param {import('../types').Waiter} waiter */
+export const isStandby = (waiter) => Boolean(waiter.candidate || waiter.standby);
+
 /**
- * Returns the number of waiters that are standbys of a healthy election. A list of locks has no
- * waiters, so all of them count as standbys if the holder is a candidate. The members of a pool are
- * marked as candidates, but its waiters are requests for any item.
+ * Returns the number of waiters that are standbys of a job or of a healthy election. A list of locks
+ * has no waiters, so all of them count as standbys if the holder is a candidate. The members of a
+ * pool are marked as candidates, but its waiters are requests for any item.
  * @param {Partial<import('../types').Lock> & { waiting: number, holder?: Holder }} lock
  */
 export function countStandbys({ kind, waiting, holder, holders = [], waiters = [] }) {
 	const leader = holder ?? holders[0];
-	if (kind === 'pool' || !leader?.candidate || leader.ended || isFailing(leader.liveness)) return 0;
+	const isHealthyElection = kind !== 'pool' && leader?.candidate && !leader.ended && !isFailing(leader.liveness);
+	if (!isHealthyElection) return waiters.filter((waiter) => waiter.standby).length;
 	return waiting - waiters.filter((waiter) => !waiter.candidate).length;
 }

@@ -51,6 +51,12 @@ export function svg(tag, props = {}, ...children) {
 	return initElement(document.createElementNS('http://www.w3.org/2000/svg', tag), props, children);
 }
 
+/**
+ * Returns an element of index.html.
+ * @param {string} id
+ */
+export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
 // Characters that are invisible or affect the surrounding text: control characters, bidirectional
 // marks, and line and paragraph separators.
 const invisibleChars = /[\p{C}\p{Zl}\p{Zp}]/gu;

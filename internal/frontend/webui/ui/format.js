@@ -42,9 +42,9 @@ function formatWholeSeconds(ms) {
 export const elapsedTime = (ms) =>
 	h('span', { class: 'time', 'data-since': Math.round(Date.now() - ms), 'data-sort': ms }, formatWholeSeconds(ms));
 
-/** Updates all elements that were created by elapsedTime. */
+/** Updates the elements that were created by elapsedTime, unless their data is out of date. */
 export function updateElapsedTimes() {
-	for (const element of document.querySelectorAll('[data-since]')) {
+	for (const element of document.querySelectorAll('[data-since]:not(.outdated *)')) {
 		const text = formatWholeSeconds(Date.now() - Number(element.getAttribute('data-since')));
 		if (element.textContent !== text) element.textContent = text;
 	}
@@ -62,6 +62,11 @@ export const formatNumber = (n) => numberFormat.format(n);
  * @param {string} [plural]
  */
 export const pluralize = (n, singular, plural = singular + 's') => `${formatNumber(n)} ${n === 1 ? singular : plural}`;
+
+const listFormat = new Intl.ListFormat('en-GB');
+
+/** @param {string[]} items */
+export const formatList = (items) => listFormat.format(items);
 
 /** @param {number} n */
 export function formatBytes(n) {

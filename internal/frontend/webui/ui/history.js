@@ -1,25 +1,33 @@
 // The history across locks, including locks that are no longer in use.
 
 import { blockerFinder } from './blockers.js';
-import { emptyState, field, filterBar, historyURL, lockLink, note, renderOrError, section } from './components.js';
+import { emptyList, emptyState, historyURL, loadSection, lockLink, note } from './components.js';
+import { filterBar, filterForm } from './controls.js';
 import { h } from './dom.js';
-import { formatTime, pluralize } from './format.js';
+import { pluralize } from './format.js';
 import { newestFirst, renderHolds } from './holds.js';
+import { loadRecords, recordsLoader } from './load-records.js';
 import { renderPeriodPicker } from './period-picker.js';
 import { checkPeriod, readPeriod } from './period.js';
-import { loadRecords, renderCoverage, renderOtherRecords } from './records.js';
+import { describeAge, onlySummarized, renderCoverage, renderOtherRecords } from './records.js';
 
 /**
- * @typedef {import('./records.js').Records} Records
- * @typedef {(changes: Record<string, string>) => string} URLBuilder
+ * @typedef {import('./load-records.js').Records} Records
+ * @typedef {Records & { unfiltered: Records }} Results
+ * @typedef {[value: string, label: string][]} Choices
  */
 
 const pageSize = 200;
-// The API selects locks by prefix. A search by substring examines this many holds per page.
-const searchPageSize = 1000;
-// A history query reads the disk of every node, so the view is reloaded rarely.
-const reloadInterval = 60_000;
+const latestPageSize = 1000;
+// On a busy cluster, a reload replaces a full page, so it is kept for this many milliseconds.
+const fullPageReuse = 60_000;
 
+/** @type {Choices} */
+const showFilters = [
+	['', 'all holds'],
+	['true', 'last hold of each lock'],
+];
+/** @type {Choices} */
 const outcomeFilters = [
 	['', 'any'],
 	['failed,interrupted', 'failed or interrupted'],
@@ -27,6 +35,7 @@ const outcomeFilters = [
 	['interrupted', 'interrupted'],
 	['succeeded', 'succeeded'],
 ];
+/** @type {Choices} */
 const endFilters = [
 	['', 'any'],
 	['expired,broken', 'expired or broken'],
@@ -42,124 +51,79 @@ const endFilters = [
  */
 export function historyView(params) {
 	const period = readPeriod(params);
-	const keys = ['lock', 'prefix', 'contains', 'ended', 'outcome', 'latest'];
+	const keys = [...(params.get('lock') ? ['lock'] : ['prefix', 'contains']), 'ended', 'outcome', 'latest'];
 	const filters = Object.fromEntries(keys.map((key) => [key, params.get(key) ?? '']));
-	const { lock, prefix, contains, ended, outcome, latest } = filters;
-	/** @type {URLBuilder} */
+	const { lock = '', prefix = '', contains = '', ended, outcome, latest } = filters;
+	/** @param {Record<string, string>} changes */
 	const urlWith = (changes) => historyURL({ ...filters, ...period, ...changes });
-	const scope = { prefix: (!lock && prefix) || undefined };
+	const scope = { prefix: prefix || undefined, search: contains || undefined };
 	const query = {
 		...scope,
 		ended: ended || undefined,
 		outcome: outcome || undefined,
 		latest: latest || undefined,
-		limit: contains || latest ? searchPageSize : pageSize,
+		limit: latest ? latestPageSize : pageSize,
 	};
-	const isFiltered = Boolean(ended || outcome || latest);
-	/** @param {AbortSignal} signal */
-	const loadResults = async (signal) => {
-		const loaded = await loadRecords(lock, period, query, signal);
-		const records = selectNames(loaded, contains);
-		const older =
-			records.cutoff &&
-			note(
-				`Only the newest records are ${contains ? 'searched' : 'shown'}. `,
-				h('a', { href: urlWith({ until: records.cutoff }), rel: 'next' }, 'Older records'),
-			);
-		// A filter also removes the holds that blocked the listed ones.
-		const needsBlockers = isFiltered && records.holds.some((hold) => hold.waited_ms > 0);
-		const unfiltered = needsBlockers ? await loadRecords(lock, period, scope, signal) : records;
-		return renderAll(records, older, blockerFinder(unfiltered));
+	const loadResults = recordsLoader(
+		async (signal) => {
+			const records = await loadRecords(lock, period, query, signal);
+			// A filter also removes the holds that blocked the listed ones.
+			const needsBlockers = (ended || outcome || latest) && records.holds.some((hold) => hold.waited_ms > 0);
+			return { ...records, unfiltered: needsBlockers ? await loadRecords(lock, period, scope, signal) : records };
+		},
+		({ truncated }) => (truncated ? fullPageReuse : 0),
+	);
+	const renderNameFilter = () => {
+		const showAll = h('a', { href: urlWith({ lock: '' }) }, 'Show all locks');
+		if (lock) return h('p', { class: 'lead' }, 'Of ', lockLink(lock), '. ', showAll);
+		const fields = [
+			{ id: 'name-start', label: 'Name starts with', value: prefix },
+			{ id: 'substring', label: 'Name contains', value: contains },
+		];
+		return filterForm(fields, ([start, part]) => urlWith({ prefix: start, contains: part }));
 	};
-	/** @param {SubmitEvent} e */
-	const onsubmit = (e) => {
-		e.preventDefault();
-		const [prefixInput, containsInput] = /** @type {HTMLFormElement} */ (e.target).querySelectorAll('input');
-		location.hash = urlWith({ prefix: prefixInput.value, contains: containsInput.value });
+	/** @param {Results} records */
+	const renderResults = (records) => {
+		const { holds, summaries, truncated, cutoff, unfiltered } = records;
+		const findBlockers = blockerFinder(unfiltered);
+		const older = cutoff
+			? h('a', { href: urlWith({ until: cutoff }), rel: 'next' }, 'Older records')
+			: 'To see the rest, filter by name.';
+		const renderEmpty = () =>
+			summaries.length > 0
+				? emptyState(onlySummarized)
+				: emptyList('past holds', lock || prefix, 'No recorded holds match these filters.');
+		return [
+			renderCoverage(records),
+			truncated && note('Only the newest records are shown, and sorting applies only to them. ', older),
+			holds.length > 0 ? renderHolds(newestFirst(holds), true, findBlockers) : renderEmpty(),
+			...renderOtherRecords(records, true, findBlockers),
+		];
 	};
-	const textInput = { type: 'search', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
-	const renderNameFilter = () =>
-		lock
-			? h(
-					'p',
-					{ class: 'lead' },
-					'Of ',
-					lockLink(lock),
-					'. ',
-					h('a', { href: urlWith({ lock: '' }) }, 'Show all locks'),
-				)
-			: h(
-					'form',
-					{ class: 'inline', onsubmit },
-					field('Name starts with', { ...textInput, id: 'name-start', value: prefix }),
-					field('Name contains', { ...textInput, id: 'substring', value: contains }),
-					h('button', { type: 'submit', class: 'secondary' }, 'Filter'),
-				);
+	/** @param {AbortSignal} viewSignal */
+	const loadHolds = async (viewSignal) => {
+		const results = loadResults(viewSignal);
+		const records = await results.catch(() => undefined); // the section shows the error
+		return loadSection('holds', ['Holds ', records && renderCount(records)], results, renderResults);
+	};
 	return {
 		title: 'History',
-		minInterval: reloadInterval,
+		prefix: lock || prefix,
 		updatesInPlace: true,
-		async load(signal) {
-			const results = checkPeriod(period)
-				? [] // the period picker shows the error
-				: await renderOrError(loadResults(signal), (children) => children);
-			return [
-				h('h1', { tabindex: -1 }, 'History'),
-				renderNameFilter(),
-				filterBar('Show', [
-					['all holds', urlWith({ latest: '' }), !latest],
-					['last hold of each lock', urlWith({ latest: 'true' }), Boolean(latest)],
-				]),
-				filterBar(
-					'Outcome',
-					outcomeFilters.map(([value, label]) => [label, urlWith({ outcome: value }), value === outcome]),
-				),
-				filterBar(
-					'Ended',
-					endFilters.map(([value, label]) => [label, urlWith({ ended: value }), value === ended]),
-				),
-				renderPeriodPicker(period, urlWith),
-				...results,
-			];
-		},
+		load: async (_, viewSignal) => [
+			h('h1', { tabindex: -1 }, 'History'),
+			renderNameFilter(),
+			filterBar('Show', showFilters, latest, (value) => urlWith({ latest: value })),
+			filterBar('Outcome', outcomeFilters, outcome, (value) => urlWith({ outcome: value })),
+			filterBar('Ended', endFilters, ended, (value) => urlWith({ ended: value })),
+			renderPeriodPicker(period, urlWith),
+			!checkPeriod(period) && (await loadHolds(viewSignal)), // the period picker shows the error
+		],
 	};
 }
 
-/**
- * Returns the records of the locks whose names contain a text, in any case.
- * @param {Records} records
- * @param {string} text
- * @returns {Records}
- */
-function selectNames(records, text) {
-	/** @param {{ name: string }} record */
-	const matches = ({ name }) => name.toLowerCase().includes(text.toLowerCase());
-	return {
-		...records,
-		holds: records.holds.filter(matches),
-		failed_waits: records.failed_waits.filter(matches),
-		summaries: records.summaries.filter(matches),
-		wait_summaries: records.wait_summaries?.filter(matches),
-	};
+/** @param {Records} records */
+function renderCount(records) {
+	const count = `${records.truncated ? 'the newest ' : ''}${pluralize(records.holds.length, 'hold')}`;
+	return h('small', {}, h('span', { role: 'status' }, count), ` ${describeAge(records)}`);
 }
-
-const renderEmpty = () => emptyState('No recorded holds match these filters.');
-
-/** @param {string} count */
-const renderCount = (count) => h('small', { role: 'status' }, `${count} as of ${formatTime(new Date(), true)}`);
-
-/**
- * @param {Records} records
- * @param {import('./dom.js').Child} older Link to the next page.
- * @param {import('./holds.js').BlockerFinder} findBlockers
- */
-const renderAll = (records, older, findBlockers) => [
-	section(
-		'holds',
-		['Holds ', renderCount(pluralize(records.holds.length, 'hold'))],
-		renderCoverage(records),
-		older,
-		records.holds.length > 0 ? renderHolds(newestFirst(records.holds), true, findBlockers) : renderEmpty(),
-	),
-	...renderOtherRecords(records, true, searchPageSize, findBlockers),
-];

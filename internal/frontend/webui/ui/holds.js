@@ -22,12 +22,13 @@ export const newestFirst = (holds) => holds.toSorted((a, b) => b.began_ms - a.be
  * @param {PastHold[]} holds
  * @param {boolean} showLock
  * @param {BlockerFinder} [findBlockers] If omitted, the table has no column for blockers.
+ * @param {number} [limit] See table.
  */
-export function renderHolds(holds, showLock, findBlockers) {
+export function renderHolds(holds, showLock, findBlockers, limit) {
 	const columns = [
 		showLock && { title: 'Lock' },
 		{ title: 'Client', wideOnly: showLock },
-		{ title: 'Outcome' },
+		{ title: 'Outcome', wraps: true },
 		{ title: 'Started', numeric: true },
 		{ title: 'Work', numeric: true, wideOnly: true },
 		{ title: 'Waited', numeric: true, wideOnly: true },
@@ -50,7 +51,7 @@ export function renderHolds(holds, showLock, findBlockers) {
 			details: [...holdDetails(hold), ...(blockers ? blockerDetails(blockers) : [])],
 		};
 	});
-	return table('Holds', columns, rows);
+	return table('Holds', columns, rows, limit);
 }
 
 /**

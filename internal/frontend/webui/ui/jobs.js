@@ -3,19 +3,21 @@
 import { clientLabel, detail, originDetails } from './client.js';
 import {
 	duration,
+	emptyList,
 	emptyState,
-	filterBar,
 	historyURL,
 	lockLink,
 	missing,
 	note,
 	section,
 	timeAgo,
+	viewURL,
 } from './components.js';
+import { readState } from './connection.js';
+import { filterBar, filterForm, paginateAfter } from './controls.js';
 import { h, userText } from './dom.js';
-import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
+import { formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 import { describeResult } from './outcome.js';
-import { readState } from './stale.js';
 import { table } from './table.js';
 
 /**
@@ -25,7 +27,7 @@ import { table } from './table.js';
 
 const maxOverviewRows = 20;
 const pageSize = 200;
-const reusePerJob = 1; // milliseconds
+const reusePerJob = 0.3; // milliseconds
 
 /** @type {Record<string, string | undefined>} */
 const severities = {
@@ -64,42 +66,51 @@ export function failingJobsLoader(query = { limit: maxOverviewRows }) {
 }
 
 /**
- * @param {boolean} onlyFailing
- * @param {string} [after]
- */
-function jobsURL(onlyFailing, after) {
-	const query = new URLSearchParams({ ...(onlyFailing && { failing: 'true' }), ...(after && { after }) });
-	return query.size > 0 ? `#/jobs?${query}` : '#/jobs';
-}
-
-/**
  * @param {URLSearchParams} params
  * @returns {import('./refresh.js').View}
  */
 export function jobsView(params) {
-	const onlyFailing = params.get('failing') === 'true';
-	const after = params.get('after') || undefined;
+	const failing = params.get('failing') === 'true' ? 'true' : '';
+	const filter = params.get('filter') ?? '';
+	const after = params.get('after') ?? '';
+	/** @param {Record<string, string>} changes */
+	const urlWith = (changes) => viewURL('/jobs', { failing, filter, ...changes });
+	const query = { search: filter || undefined, failing: failing || undefined, limit: pageSize };
+	const loadFailing = failingJobsLoader({ ...query, limit: maxOverviewRows });
+	const fields = [{ id: 'filter-text', label: 'Name or host contains', value: filter }];
+	/** @param {JobTable} page */
+	const renderFilters = ({ total, total_failing: totalFailing }) => {
+		/** @type {[string, string][]} */
+		const choices = [
+			['', `All (${formatNumber(total)})`],
+			['true', `Need attention (${formatNumber(totalFailing)})`],
+		];
+		return [
+			filterForm(fields, ([text]) => urlWith({ filter: text })),
+			filterBar('Show', choices, failing, (value) => urlWith({ failing: value })),
+		];
+	};
+	/** @param {JobTable} page */
+	const renderList = (page) => {
+		if (page.jobs.length > 0) return renderJobs(page.jobs.toSorted((a, b) => +b.failing - +a.failing));
+		if (after) return emptyState('No further jobs.');
+		return filter && page.total === 0 ? emptyList('matching jobs', '', 'No jobs match.') : renderEmpty(page);
+	};
 	return {
 		title: 'Jobs',
+		prefix: '',
+		updatesInPlace: !after,
 		async load(signal) {
-			const page = await loadJobs({ failing: onlyFailing ? 'true' : undefined, after, limit: pageSize }, signal);
-			const failingFirst = page.jobs.toSorted((a, b) => +b.failing - +a.failing);
+			const page = await loadJobs({ ...query, after: after || undefined }, signal);
+			const list = paginateAfter(renderList(page), after, page.next, (cursor) => urlWith({ after: cursor }));
+			// The pages are in the order of names, so the first one could hide every failing job.
+			const hidesFailing = !failing && !after && page.total_failing > page.jobs.filter((job) => job.failing).length;
+			const summary = hidesFailing && renderFirstFailing(await loadFailing(signal), urlWith({ failing: 'true' }));
 			return [
 				h('h1', { tabindex: -1 }, 'Jobs'),
 				page.full && renderFullWarning(),
-				page.total > 0 &&
-					filterBar('Show', [
-						[`All (${formatNumber(page.total)})`, jobsURL(false), !onlyFailing],
-						[`Need attention (${formatNumber(page.total_failing)})`, jobsURL(true), onlyFailing],
-					]),
-				page.jobs.length > 0 ? renderJobs(failingFirst) : renderEmpty(page),
-				(after || page.next) &&
-					h(
-						'nav',
-						{ class: 'pagination', 'aria-label': 'Pages' },
-						after && h('a', { href: jobsURL(onlyFailing) }, 'First page'),
-						page.next && h('a', { href: jobsURL(onlyFailing, page.next), rel: 'next' }, 'Next page'),
-					),
+				...(page.total > 0 || filter ? renderFilters(page) : []),
+				...(summary ? [section('failing', 'Need attention', summary), section('all', 'All jobs', list)] : list),
 				page.total > 0 && note('To retire a job, run ', h('code', {}, 'lockd jobs forget NAME'), '.'),
 			];
 		},
@@ -107,30 +118,36 @@ export function jobsView(params) {
 }
 
 /**
- * Renders the section of the overview.
+ * Renders the content of the overview's section.
  * @param {JobTable} page The first failing jobs.
  */
-export function renderFailingJobs(page) {
-	return section(
-		'jobs',
-		'Jobs that need attention',
-		page.full && renderFullWarning(),
-		page.jobs.length > 0 ? renderJobs(page.jobs) : renderEmpty(page),
-		note(
-			page.next && `Showing ${page.jobs.length} of ${formatNumber(page.total_failing)}. `,
-			'View ',
-			h('a', { href: jobsURL(Boolean(page.next)) }, page.next ? 'all of them' : 'all jobs'),
-			' or the ',
-			h('a', { href: historyURL({ outcome: 'failed,interrupted' }) }, 'failures of all locks'),
-			'.',
-		),
-	);
-}
+export const renderFailingJobs = (page) => [
+	page.full && renderFullWarning(),
+	...renderFirstFailing(page, viewURL('/jobs', { failing: 'true' })),
+	note(
+		'View ',
+		h('a', { href: '#/jobs' }, 'all jobs'),
+		' or the ',
+		h('a', { href: historyURL({ outcome: 'failed,interrupted' }) }, 'failures of all locks'),
+		'.',
+	),
+];
+
+/**
+ * @param {JobTable} page
+ * @param {string} href The URL of all failing jobs.
+ */
+const renderFirstFailing = (page, href) => [
+	page.jobs.length > 0 ? renderJobs(page.jobs, 'Jobs that need attention') : renderEmpty(page),
+	page.next &&
+		note(`Showing ${page.jobs.length} of ${formatNumber(page.total_failing)}. `, h('a', { href }, 'View all of them')),
+];
 
 /** @param {JobTable} page */
 function renderEmpty({ total }) {
-	if (total > 0) return emptyState(`None of ${pluralize(total, 'job')}.`);
-	return emptyState('No jobs are monitored. Try: ', h('code', {}, "lockd lock NAME --every '@daily UTC' -- COMMAND"));
+	if (total > 0) return emptyList('failing jobs', '', `None of ${pluralize(total, 'job')}.`);
+	const example = h('code', {}, "lockd lock NAME --every '@daily UTC' -- COMMAND");
+	return emptyList('jobs', '', 'No jobs are monitored. Try: ', example);
 }
 
 function renderFullWarning() {
@@ -152,48 +169,61 @@ export function renderJobStatus(job) {
 }
 
 /** @param {Job} job */
-function describeCause({ status, failing, due, missed, last_run: last }) {
-	if (!failing) return '';
-	if (status === 'missed') return missed && `the period ended at ${formatTime(new Date(missed), true)}`;
-	if (status !== last?.outcome) return due && `was due at ${formatTime(new Date(due), true)}`;
-	const { exit_code: code, message } = last;
-	return [code !== undefined && `exit code ${code}`, message && `“${message}”`].filter(Boolean).join(', ');
+function describeCause({ status, failing, due, missed, running, last_run: last }) {
+	const runTime = running && `for ${formatDuration(running.duration_ms)}`;
+	if (!failing) return status === 'running' && runTime;
+	/** @type {(text: string, time: string | undefined) => string | undefined} */
+	const at = (text, time) => time && `${text} at ${formatTime(new Date(time), true)}`;
+	let cause = at('was due', due);
+	if (status === 'missed') cause = at('the period ended', missed);
+	else if (status === last?.outcome) cause = describeFailure(last);
+	return [cause, runTime && `now running ${runTime}`].filter(Boolean).join('; ');
 }
 
-/** @param {Job[]} jobs */
-export function renderJobs(jobs) {
+/** @param {import('../types').JobRun} run */
+function describeFailure({ outcome, exit_code: code, message }) {
+	const reported = [code !== undefined && `exit code ${code}`, message && `“${message}”`].filter(Boolean).join(', ');
+	return reported || (outcome === 'interrupted' ? 'it stopped without a result' : 'no reason was reported');
+}
+
+/**
+ * @param {Job[]} jobs
+ * @param {string} [label] See table.
+ */
+export function renderJobs(jobs, label = 'Jobs') {
 	const columns = [
 		{ title: 'Job' },
-		{ title: 'Status' },
-		{ title: 'Every', wideOnly: true },
-		{ title: 'Last success', numeric: true },
-		jobs.some((job) => job.missed) && { title: 'Last missed', numeric: true, wideOnly: true },
+		{ title: 'Status', wraps: true },
+		{ title: 'Host', wraps: true },
 		{ title: 'Last run', numeric: true, wideOnly: true },
-		{ title: 'Run by', wideOnly: true },
-		jobs.some((job) => job.running) && { title: 'Held by', wideOnly: true },
+		{ title: 'Last success', numeric: true, wideOnly: true },
+		jobs.some((job) => job.missed) && { title: 'Last missed', numeric: true, wideOnly: true },
+		{ title: 'Every', wideOnly: true },
 	];
 	const rows = jobs.map((job) => {
 		const { name, last_success: success, due, missed, last_run: last, running } = job;
+		// The status describes the last run if that has failed, even while the next one is running.
+		const run = job.status === last?.outcome ? last : (running ?? last);
 		return {
 			key: `job ${name}`,
 			cells: [
 				lockLink(name),
 				renderJobStatus(job),
-				renderEvery(job),
-				success ? timeAgo(Date.parse(success)) : missing('none'),
-				missed && timeAgo(Date.parse(missed)),
+				run && userText(run.host || run.identity),
 				last?.ended && timeAgo(Date.parse(last.ended)),
-				last?.identity && clientLabel(last),
-				running && [clientLabel(running), ' for ', elapsedTime(running.duration_ms)],
+				success ? timeAgo(Date.parse(success)) : missing('never'),
+				missed && timeAgo(Date.parse(missed)),
+				renderEvery(job),
 			],
 			details: [
 				detail('Schedule', job.schedule),
 				detail('Due', due && formatTime(new Date(due), true)),
+				detail('Held by', running && clientLabel(running)),
 				...(last ? runDetails(last) : []),
 			],
 		};
 	});
-	return table('Jobs', columns, rows);
+	return table(label, columns, rows);
 }
 
 /** @param {Job} job */
@@ -207,6 +237,7 @@ function runDetails(run) {
 	// The run of a holder that died lasts until its session expires.
 	const bound = run.outcome === 'interrupted' && run.exit_code === undefined ? 'at most ' : '';
 	return [
+		detail('Last run by', run.identity && clientLabel(run)),
 		detail('Last outcome', describeResult(run)),
 		detail('Message', run.message),
 		detail('Work', run.duration_ms && bound + formatDuration(run.duration_ms)),

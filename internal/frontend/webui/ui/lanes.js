@@ -37,7 +37,7 @@ const maxRowsPerLane = 4; // further concurrent runs overlap in the last row
 const maxSkew = 5; // runs that overlap by fewer milliseconds are consecutive
 
 /**
- * @param {import('./records.js').Records} records
+ * @param {import('./load-records.js').Records} records
  * @param {import('../types').Lock} lock Supplies the current holders and waiters.
  * @returns {Run[]}
  */

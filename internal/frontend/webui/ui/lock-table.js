@@ -25,7 +25,7 @@ import { table } from './table.js';
 export function renderLockTable(page, prefix, flags, standbys = new Map()) {
 	const columns = [
 		{ title: 'Name' },
-		{ title: 'Status' },
+		{ title: 'Status', wraps: true },
 		{ title: 'Held by', wideOnly: true },
 		{ title: 'Held for', numeric: true, wideOnly: true },
 		{ title: 'Waiting', numeric: true },
@@ -46,7 +46,7 @@ export function renderLockTable(page, prefix, flags, standbys = new Map()) {
 	const lockRows = page.locks.map((lock) => {
 		const { name, holder, waiting } = lock;
 		const isPool = lock.kind === 'pool';
-		const standbyCount = Math.min(standbys.get(name) ?? Infinity, countStandbys(lock));
+		const standbyCount = Math.min(standbys.get(name) ?? countStandbys(lock), waiting);
 		const findings = holder ? diagnoseHolder(holder, waiting - standbyCount) : [];
 		const reported = flags.filter((flag) => flag.name === name && !findings.some((f) => f.title === flag.title));
 		return {

@@ -1,54 +1,44 @@
 // The detail view of a lock: its holders, queue and history.
 
-import { getJSON, getMe, lockRequest, serverNow } from './api.js';
-import { backgroundLoader } from './background.js';
+import { lockRequest, serverNow } from './api.js';
 import { blockerFinder } from './blockers.js';
-import { showBreakDialog } from './break-dialog.js';
-import { renderCharts } from './chart.js';
-import { clientLabel, describeContact, detail, leaseNoun, livenessBadge, originDetails } from './client.js';
+import { loadCharts } from './chart.js';
+import { clientLabel } from './client.js';
 import {
 	breadcrumbs,
-	duration,
 	emptyState,
 	historyURL,
-	lockLinks,
 	lockURL,
-	missing,
 	note,
 	poolURL,
 	renderOrError,
 	section,
 	viewURL,
 } from './components.js';
-import { countStandbys, describePendingBreak, diagnoseLock } from './diagnosis.js';
+import { readState } from './connection.js';
+import { diagnoseLock } from './diagnosis.js';
 import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 import { newestFirst, renderHolds } from './holds.js';
 import { loadJobs, renderJobs } from './jobs.js';
-import { describeResult, isLoss, isRunning, renderFinished } from './outcome.js';
+import { allRecords, loadRecords, recordsLoader } from './load-records.js';
+import { describeQueue, renderHolders, renderQueue } from './lock-requests.js';
+import { describeResult, isLoss, isRunning } from './outcome.js';
 import { renderPeriodPicker } from './period-picker.js';
 import { checkPeriod, readPeriod } from './period.js';
 import { describePool } from './pool.js';
-import { allRecords, loadRecords, renderCoverage, renderOtherRecords } from './records.js';
-import { readState } from './stale.js';
-import { table } from './table.js';
+import { describeAge, onlySummarized, renderCoverage, renderOtherRecords } from './records.js';
 import { renderTimeline } from './timeline.js';
 
 /**
  * @typedef {import('../types').Lock} Lock
- * @typedef {import('../types').Holder} Holder
- * @typedef {import('../types').Waiter} Waiter
  * @typedef {import('./period.js').Period} Period
  */
-
-// A history query reads the disk of every node. Its result is kept for historyMaxAge milliseconds,
-// or for historyMinAge if the holders or waiters change.
-const historyMaxAge = 60_000;
-const historyMinAge = 10_000;
 
 const maxTimelineHolds = 1000;
 const maxHistoryRows = 20;
 const maxFindings = 5;
+const reusePerHold = 10; // milliseconds; the history of a busy lock would otherwise change too fast to read
 // The search for a mistyped name uses this many leading characters of its last segment.
 const searchStemLength = 4;
 
@@ -61,13 +51,10 @@ export function lockView(name, params) {
 	const period = readPeriod(params);
 	const isAutomatic = !params.get('since') && !params.get('until');
 	let wasInUse = false; // the history can be older than the state of the lock
-	let newestToken = 0; // a free lock has no token, but a hold in between must reload the history
-	const loadHistory = backgroundLoader(
+	const loadHistory = recordsLoader(
 		(signal) => loadRecords(name, period, { limit: maxTimelineHolds }, signal),
-		historyMaxAge,
-		historyMinAge,
+		({ holds }) => holds.length * reusePerHold,
 	);
-	const loadMinutes = backgroundLoader((signal) => getJSON('timeline', { name }, signal), historyMinAge);
 	return {
 		title: escapeInvisible(name),
 		watch: { name },
@@ -76,31 +63,28 @@ export function lockView(name, params) {
 		async load(signal, viewSignal) {
 			/** @type {Lock} */
 			const lock = await readState(...lockRequest(name, 'get'), signal);
-			const { rules, may: permissions = [] } = await getMe();
-			const canBreak =
-				!rules || permissions.some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
-			const states = lock.holders.map((holder) => [holder.ended, holder.retained, Boolean(holder.break)]);
-			newestToken = Math.max(newestToken, lock.newest_token);
 			const periodError = checkPeriod(period); // shown by the period picker
-			const records = periodError
-				? Promise.resolve(undefined)
-				: loadHistory(viewSignal, [newestToken, lock.waiting, states].join());
-			const jobRow = loadJobs({ name }, signal).then(({ jobs }) => jobs.find((other) => other.name === name));
-			const isOverdue = jobRow.then(isPastDue, () => false); // the job section shows the error
+			const records = periodError ? Promise.resolve(undefined) : loadHistory(viewSignal);
+			const loadedRecords = records.catch(() => undefined); // the history section shows the error
+			const jobTable = loadJobs({ name }, signal);
+			const isOverdue = jobTable.then(
+				({ jobs }) => jobs.some(isPastDue),
+				() => false, // the job section shows the error
+			);
 			const [job, history, charts] = await Promise.all([
-				renderOrError(jobRow, (row) => row && section('job', 'Job', renderJobs([row])), true),
-				renderOrError(Promise.all([records, isOverdue]), ([result, overdue]) =>
-					result
-						? renderHistory(result, lock, period, isAutomatic, overdue)
-						: !periodError && emptyState('Loading the history…'),
-				),
-				renderOrError(loadMinutes(viewSignal), (minutes) => minutes && renderCharts(minutes, true), true),
+				renderOrError(jobTable, ({ jobs }) => jobs.length > 0 && section('job', 'Job', renderJobs(jobs))),
+				!periodError &&
+					isOverdue.then((overdue) =>
+						renderOrError(records, (result) => renderHistory(result, lock, period, isAutomatic, overdue)),
+					),
+				loadCharts(name, signal),
 			]);
-			const loaded = await records.catch(() => undefined); // the history section shows the error
+			const loaded = await loadedRecords;
 			addBreakTimes(lock, loaded);
 			wasInUse ||= lock.held > 0 || lock.waiting > 0 || lock.kind === 'pool' || job.some(Boolean);
 			const isUnused = !wasInUse && lock.why.obstacle === 'none' && loaded && allRecords(loaded).length === 0;
-			const findings = diagnoseLock(lock).slice(0, maxFindings);
+			const allFindings = diagnoseLock(lock);
+			const findings = allFindings.slice(0, maxFindings);
 			const identities = lock.holders.map((holder) => escapeInvisible(holder.identity)).join(', ');
 			const screenReaderStatus = [
 				lock.held ? `${isFinished(lock) ? 'finished' : 'held'} by ${identities}` : 'free',
@@ -115,16 +99,18 @@ export function lockView(name, params) {
 				!lock.pool && renderWaitEstimate(lock),
 				findings.length > 0 &&
 					h('ul', { class: 'issues', 'data-key': 'findings' }, findings.map(renderFinding)),
+				allFindings.length > maxFindings &&
+					note(`Showing ${maxFindings} of ${formatNumber(allFindings.length)} findings. All holders follow.`),
 				...job,
-				lock.holders.length > 0 && renderHolders(lock, canBreak),
+				lock.holders.length > 0 && renderHolders(lock),
 				lock.waiting > 0 && renderQueue(lock),
 				section(
 					'history',
-					'History',
+					['History ', loaded && h('small', {}, describeAge(loaded))],
 					renderPeriodPicker(period, (selected) => lockURL(name, selected), isAutomatic),
 					history,
 				),
-				...charts,
+				charts,
 			];
 		},
 	};
@@ -132,14 +118,14 @@ export function lockView(name, params) {
 
 /**
  * Reports whether the due time of a job has passed, even if its status is that of a failed run.
- * @param {import('../types').Job | undefined} job
+ * @param {import('../types').Job} job
  */
-const isPastDue = (job) => Boolean(job?.due && Date.parse(job.due) < serverNow());
+const isPastDue = (job) => Boolean(job.due && Date.parse(job.due) < serverNow());
 
 /**
  * Copies the time of each pending break from the history, which is the only source for it.
  * @param {Lock} lock
- * @param {import('./records.js').Records | undefined} records
+ * @param {import('./load-records.js').Records | undefined} records
  */
 function addBreakTimes(lock, records) {
 	const times = new Map(records?.holds.map((hold) => [hold.token, hold.break?.at]));
@@ -213,14 +199,6 @@ function describeFinished(lock) {
 }
 
 /** @param {Lock} lock */
-function describeQueue(lock) {
-	const standbys = countStandbys(lock);
-	const waiters = lock.waiting - standbys;
-	const parts = [waiters && pluralize(waiters, 'waiter'), standbys && pluralize(standbys, 'standby')];
-	return parts.filter(Boolean).join(' and ') || 'no waiters';
-}
-
-/** @param {Lock} lock */
 function describeAvailability(lock) {
 	if (lock.slots) return `${formatNumber(lock.slots - lock.held)} of ${pluralize(lock.slots, 'slot')} free`;
 	return lock.held ? 'The lock can accept more holders' : 'The lock is free';
@@ -238,124 +216,7 @@ function renderWaitEstimate(lock) {
 }
 
 /**
- * @param {Lock} lock
- * @param {boolean} canBreak
- */
-function renderHolders(lock, canBreak) {
-	const columns = [
-		{ title: 'Client' },
-		{ title: 'Status' },
-		{ title: 'Mode', wideOnly: true },
-		{ title: 'Held for', numeric: true, wideOnly: true },
-		{ title: 'Ends', wideOnly: true },
-		canBreak && { title: 'Break', numeric: true, isAction: true },
-	];
-	const rows = lock.holders.map((holder) => ({
-		key: String(holder.token),
-		cells: [
-			clientLabel(holder),
-			holder.retained ? renderFinished(holder) : livenessBadge(holder.liveness, leaseNoun(holder)),
-			[userText(holder.mode), holder.candidate && missing(lock.pool ? ' member' : ' leader')],
-			elapsedTime(holder.held_ms),
-			userText(describeEnd(holder)),
-			!holder.ended && breakButton(lock, holder),
-		],
-		details: [
-			detail('Message', holder.message),
-			detail('Work', holder.worked_ms && [holder.worked_at_most && '≤ ', formatDuration(holder.worked_ms)]),
-			detail('End reason', holder.retained),
-			detail('Liveness', !holder.retained && describeContact(holder.liveness, holder.held_ms)),
-			holder.break && detail('Break', describePendingBreak(holder.break)),
-			detail('Token', String(holder.token)),
-			detail('Slots', holder.slot_numbers?.join(', ')),
-			detail('Shards', holder.shards && formatNumber(holder.shards)),
-			detail('Items in its pool', holder.pool_count && formatNumber(holder.pool_count)),
-			...requestDetails(holder, lock),
-		],
-	}));
-	return section(
-		'holders',
-		lock.held > 1 ? `${formatNumber(lock.held)} holders` : 'Holder',
-		table('Holders', columns, rows),
-		lock.held > lock.holders.length && note(`Showing the first ${formatNumber(lock.holders.length)}.`),
-	);
-}
-
-/**
- * Returns the details that holders and waiters have in common. The value of a Kubernetes Lease is
- * the gateway's record of it, which is too long for a table.
- * @param {(Holder | Waiter) & { key?: boolean }} request
- * @param {Lock} lock
- */
-function requestDetails(request, lock) {
-	const otherNames = request.names.filter((name) => name && name !== lock.name);
-	return [
-		otherNames.length > 0 && detail('Together with', lockLinks(otherNames)),
-		...originDetails(request),
-		!(request.key && request.program === 'kubernetes') && detail('Value', request.value),
-		detail('Value in base64', request.value_base64),
-	];
-}
-
-/**
- * @param {Lock} lock
- * @param {Holder} holder
- */
-function breakButton(lock, holder) {
-	const label = `Break the hold of ${escapeInvisible(holder.identity)}`;
-	const onclick = () => showBreakDialog(lock, holder);
-	return h('button', { type: 'button', class: 'secondary', 'aria-label': label, onclick }, 'Break…');
-}
-
-/** @param {Holder} holder */
-function describeEnd(holder) {
-	const remaining = formatDuration(holder.left_ms ?? 0);
-	if (holder.ended) return `${holder.ended}; lock-delay ends in ${remaining}`;
-	if (holder.retained) return `in ${remaining}, after the minimum hold`;
-	if (!holder.lease) return 'with its session';
-	if (holder.no_expiry) return 'when its client deletes it';
-	if (holder.restored) return `in ${remaining}; a restored key cannot be renewed`;
-	return holder.break ? `in ${remaining} at the latest` : `in ${remaining}, unless renewed`;
-}
-
-/** @param {Lock} lock */
-function renderQueue(lock) {
-	const columns = [
-		{ title: 'Client' },
-		{ title: 'Position', numeric: true, wideOnly: true },
-		{ title: 'Priority', numeric: true, wideOnly: true },
-		{ title: 'Status' },
-		{ title: 'Mode', wideOnly: true },
-		{ title: 'Waiting for', numeric: true },
-		{ title: 'Timeout', numeric: true, wideOnly: true },
-	];
-	const rows = lock.waiters.map((waiter, i) => ({
-		key: `${waiter.session} ${waiter.identity}`,
-		cells: [
-			clientLabel(waiter),
-			i + 1,
-			waiter.priority ?? 0,
-			livenessBadge(waiter.liveness),
-			[userText(waiter.mode), waiter.candidate && missing(' standby')],
-			elapsedTime(waiter.waited_ms),
-			waiter.left_ms ? ['in ', duration(waiter.left_ms)] : missing('none'),
-		],
-		details: [
-			detail('Liveness', describeContact(waiter.liveness)),
-			Boolean(lock.slots) && detail('Slots', waiter.slot_count),
-			...requestDetails(waiter, lock),
-		],
-	}));
-	return section(
-		'queue',
-		['Queue ', h('small', {}, describeQueue(lock))],
-		table('Waiters', columns, rows),
-		lock.waiting > lock.waiters.length && note(`Showing the first ${formatNumber(lock.waiters.length)}.`),
-	);
-}
-
-/**
- * @param {import('./records.js').Records} records
+ * @param {import('./load-records.js').Records} records
  * @param {Lock} lock
  * @param {Period} period
  * @param {boolean} isAutomatic Whether the user has not chosen a period.
@@ -364,8 +225,10 @@ function renderQueue(lock) {
 function renderHistory(records, lock, period, isAutomatic, isOverdue) {
 	const holds = newestFirst(records.holds.filter((hold) => !isRunning(hold)));
 	const findBlockers = blockerFinder(records);
+	/** @param {string} outcome */
+	const urlFor = (outcome) => historyURL({ lock: lock.name, outcome, ...period });
 	/** @type {(label: string, outcome: string) => Element} */
-	const link = (label, outcome) => h('a', { href: historyURL({ lock: lock.name, outcome, ...period }) }, label);
+	const link = (label, outcome) => h('a', { href: urlFor(outcome) }, label);
 	return [
 		renderTimeline(records, lock, period, isAutomatic, isOverdue, (selected) => lockURL(lock.name, selected)),
 		renderCoverage(records),
@@ -376,7 +239,7 @@ function renderHistory(records, lock, period, isAutomatic, isOverdue) {
 			),
 		holds.length > 0
 			? renderHolds(holds.slice(0, maxHistoryRows), false, findBlockers)
-			: emptyState('No completed holds were recorded in this period.'),
+			: emptyState(records.summaries.length > 0 ? onlySummarized : 'No completed holds were recorded in this period.'),
 		holds.length > maxHistoryRows &&
 			note(
 				`Showing the newest ${maxHistoryRows}. View `,
@@ -385,6 +248,6 @@ function renderHistory(records, lock, period, isAutomatic, isOverdue) {
 				link('failed and interrupted ones', 'failed,interrupted'),
 				'.',
 			),
-		...renderOtherRecords(records, false, maxHistoryRows, findBlockers),
+		...renderOtherRecords(records, false, findBlockers, { maxRows: maxHistoryRows, href: urlFor('') }),
 	];
 }

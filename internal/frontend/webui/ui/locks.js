@@ -1,13 +1,12 @@
 // The paginated list of locks, either as a tree of name prefixes or as search results.
 
-import { ApiError, getJSON, getMe } from './api.js';
-import { findingBadge, findProblems } from './attention.js';
-import { backgroundLoader } from './background.js';
-import { breadcrumbs, emptyState, filterBar, historyURL, lockURL, note, viewURL } from './components.js';
+import { findingBadge, findProblems, loadTop } from './attention.js';
+import { breadcrumbs, emptyList, emptyState, historyURL, lockURL, note, viewURL } from './components.js';
+import { readState } from './connection.js';
+import { filterBar, paginateAfter } from './controls.js';
 import { escapeInvisible, h, userText } from './dom.js';
 import { failingJobsLoader, renderJobStatus } from './jobs.js';
 import { renderLockTable } from './lock-table.js';
-import { readState } from './stale.js';
 
 /** @typedef {import('../types').Locks} Locks */
 
@@ -17,22 +16,21 @@ const maxFlatLocks = 30;
 
 // The number of failing jobs that a page marks.
 const maxFailingJobs = 1000;
-// The checks of the overview are repeated after this many milliseconds.
-const problemsMaxAge = 5_000;
 
 // The id of a search mode appears in the page's URL, and param is the query parameter of the API.
-const searchModes = [
+export const searchModes = [
 	{ id: 'name', param: 'search', label: 'by name', emptyText: 'No active lock has this text in its name.' },
 	{ id: 'prefix', param: 'prefix', label: 'by prefix', emptyText: 'No active locks match this prefix.' },
 	{ id: 'holder', param: 'held_by', label: 'by holder', emptyText: 'No locks have a matching holder.' },
 	{ id: 'host', param: 'held_on', label: 'by host', emptyText: 'No locks are held on this host.' },
 ];
-const ageFilters = /** @type {const} */ ([
+/** @type {[string, string][]} */
+const ageFilters = [
 	['', 'any time'],
 	['10m', '10m+'],
 	['1h', '1h+'],
 	['24h', '1d+'],
-]);
+];
 
 /** @param {Record<string, string>} params */
 const listURL = (params) => viewURL('/locks', params);
@@ -59,10 +57,6 @@ export function lockListView(params) {
 		held_for: minAge || undefined,
 		...(search && { [mode.param]: search }),
 	};
-	const loadProblems = backgroundLoader(
-		(signal) => findProblems(getJSON('top', { limit: 10 }, signal), signal),
-		problemsMaxAge,
-	);
 	const loadFailingJobs = failingJobsLoader({
 		prefix: prefix || undefined,
 		after: after || undefined,
@@ -81,25 +75,31 @@ export function lockListView(params) {
 			'.',
 		);
 	const renderEmpty = () => {
-		if (search) return emptyState(mode.emptyText);
-		if (minAge || prefix)
-			return emptyState('No locks match. A lock is listed only while it has holders or waiters.');
-		return emptyState('No locks are held. Try: ', h('code', {}, 'lockd lock demo -- sleep 60'));
+		if (after) return emptyState('No further locks.');
+		if (search) return emptyList('matching locks', prefix, mode.emptyText);
+		const noMatch = 'No locks match. A lock is listed only while it has holders or waiters.';
+		if (minAge || prefix) return emptyList('matching locks', prefix, noMatch);
+		return emptyList('locks', '', 'No locks are held. Try: ', h('code', {}, 'lockd lock demo -- sleep 60'));
+	};
+	const renderFilters = () => {
+		if (!search) return filterBar('Held for', ageFilters, minAge, (age) => listURL({ ...baseParams, for: age }));
+		/** @type {[string, string][]} */
+		const modes = searchModes.map(({ id, label }) => [id, label]);
+		return filterBar('Search', modes, mode.id, (by) => listURL({ find: search, by }));
 	};
 	return {
 		title: search ? `Search: ${escapeInvisible(search)}` : prefix ? `Locks in ${escapeInvisible(prefix)}` : 'Locks',
+		prefix,
 		watch: { prefix },
 		minInterval: 2000, // a list that changes constantly is hard to read
-		async load(signal, viewSignal) {
+		async load(signal) {
 			// The list needs fewer permissions than these checks, so it ignores their errors.
 			const checks = Promise.all([
-				loadProblems(viewSignal).catch(() => undefined),
+				findProblems(loadTop(signal), signal, prefix).catch(() => undefined),
 				loadFailingJobs(signal).catch(() => undefined),
 			]);
 			/** @type {Locks} */
-			let page = await readState('locks', query, signal).catch((e) =>
-				prefix || !isTree ? Promise.reject(e) : listAllowedPrefixes(e),
-			);
+			let page = await readState('locks', query, signal);
 			if (!after && hasOnlySmallFolders(page)) {
 				/** @type {Locks} */
 				const flat = await readState('locks', { limit: maxFlatLocks, prefix: query.prefix }, signal);
@@ -114,36 +114,18 @@ export function lockListView(params) {
 			];
 			if (isTree) page = withFreeLocks(page, failing, prefix, after);
 			const isEmpty = !page.locks.length && !page.groups?.length;
+			const content = isEmpty
+				? renderEmpty()
+				: renderLockTable(page, search ? '' : prefix, flags, holders?.standbys);
 			return [
 				h('h1', { tabindex: -1 }, search ? ['Locks: ', userText(search)] : 'Locks'),
 				!search && breadcrumbs(prefix),
-				search
-					? filterBar(
-							'Search',
-							searchModes.map(({ id, label }) => [
-								label,
-								listURL({ find: search, by: id }),
-								id === mode.id,
-							]),
-						)
-					: filterBar(
-							'Held for',
-							ageFilters.map(([age, label]) => [
-								label,
-								listURL({ ...baseParams, for: age }),
-								age === minAge,
-							]),
-						),
-				isEmpty ? renderEmpty() : renderLockTable(page, search ? '' : prefix, flags, holders?.standbys),
+				renderFilters(),
+				...paginateAfter(content, after, page.next, (cursor) => listURL({ ...baseParams, after: cursor })),
+				holders?.isPartial &&
+					Boolean(page.groups?.length) &&
+					note('There are too many locks to check all of them, so a folder may hide further problems.'),
 				(!search || mode.id === 'name' || mode.id === 'prefix') && renderHistoryLinks(),
-				(after || page.next) &&
-					h(
-						'nav',
-						{ class: 'pagination', 'aria-label': 'Pages' },
-						after && h('a', { href: listURL(baseParams) }, 'First page'),
-						page.next &&
-							h('a', { href: listURL({ ...baseParams, after: page.next }), rel: 'next' }, 'Next page'),
-					),
 			];
 		},
 	};
@@ -156,20 +138,6 @@ export function lockListView(params) {
 function hasOnlySmallFolders({ locks, groups = [], group_totals: totals, next }) {
 	const count = groups.reduce((sum, name) => sum + (totals?.[name]?.locks ?? Infinity), locks.length);
 	return groups.length > 0 && !next && count <= maxFlatLocks;
-}
-
-/**
- * Handles a 403 response for the root of the tree by listing the prefixes that the user may read.
- * Rethrows the error if it has another status, or if there are no such prefixes.
- * @param {Error} error
- * @returns {Promise<Locks>}
- */
-async function listAllowedPrefixes(error) {
-	if (!(error instanceof ApiError) || error.status !== 403) throw error;
-	const { may: permissions = [] } = await getMe();
-	const groups = [...new Set(permissions.map((p) => p.prefix).filter(Boolean))].sort();
-	if (!groups.length) throw error;
-	return { locks: [], groups };
 }
 
 /**

@@ -1,62 +1,90 @@
-// The overview: cluster health, jobs and holders that need attention, and recent activity.
+// The overview: cluster health, whatever needs attention, and recent activity.
 
-import { getJSON } from './api.js';
-import { findProblems, renderProblems } from './attention.js';
-import { backgroundLoader } from './background.js';
-import { renderCharts } from './chart.js';
+import { fetchJSON } from './api.js';
+import { findProblems, loadTop, maxContendedLocks, renderProblems } from './attention.js';
+import { loadCharts } from './chart.js';
 import { clientLabel } from './client.js';
 import { renderHealth, renderNodes } from './cluster.js';
-import { duration, emptyState, historyURL, lockLink, note, renderOrError, section, waiterCount } from './components.js';
+import {
+	duration,
+	emptyList,
+	emptyState,
+	historyURL,
+	loadSection,
+	lockLink,
+	note,
+	section,
+	waiterCount,
+} from './components.js';
 import { h } from './dom.js';
-import { formatDuration, formatNumber, pluralize } from './format.js';
+import { formatDuration, formatList, formatNumber, pluralize } from './format.js';
 import { newestFirst, renderHolds } from './holds.js';
 import { failingJobsLoader, renderFailingJobs } from './jobs.js';
-import { loadRecords } from './records.js';
+import { loadRecords, recordsLoader } from './load-records.js';
+import { loadPools, poolNeedsAttention, renderPools } from './pools.js';
+import { describeAge, describeLimits } from './records.js';
 import { sortKey, table } from './table.js';
 import { renderLongestWaits } from './waits.js';
 
 /** @typedef {import('../types').Top} Top */
 
 const lostHoldsPeriod = { since: '1h', until: '' };
-const lostHoldsQuery = { ended: 'expired,broken', limit: 5 };
-// A history query reads the disk of every node, so its result is kept for this many milliseconds.
-const historyMaxAge = 60_000;
+const lostHoldsQuery = { ended: 'expired,broken', limit: 100 };
 const waitsPeriod = { since: '24h', until: '' };
 // The query for the longest waits visits every current hold, and returns only this many records.
 // With more locks, it is expensive and covers little of the period.
 const maxLocksForWaits = 1000;
+const visibleRows = 10;
+
+/**
+ * @param {string} title
+ * @param {string} remark
+ */
+const heading = (title, remark) => [`${title} `, h('small', {}, remark)];
 
 /** @returns {import('./refresh.js').View} */
 export function overviewView() {
-	const loadTop = backgroundLoader((signal) => getJSON('top', { limit: 10 }, signal), 0);
-	const loadLostHolds = backgroundLoader(
-		(signal) => loadRecords('', lostHoldsPeriod, lostHoldsQuery, signal),
-		historyMaxAge,
-	);
-	const loadWaits = backgroundLoader((signal) => loadRecords('', waitsPeriod, {}, signal), historyMaxAge);
+	const loadLostHolds = recordsLoader((signal) => loadRecords('', lostHoldsPeriod, lostHoldsQuery, signal));
+	const loadWaits = recordsLoader((signal) => loadRecords('', waitsPeriod, {}, signal));
 	const loadFailingJobs = failingJobsLoader();
+	/** @type {(cluster: import('../types').Cluster, viewSignal: AbortSignal) => Promise<Element> | Element} */
+	const loadWaitsSection = ({ status }, viewSignal) => {
+		const title = heading('Longest waits', 'per lock, in the last 24 hours');
+		if (status.locks <= maxLocksForWaits) {
+			return loadSection('longest-waits', title, loadWaits(viewSignal), renderLongestWaits);
+		}
+		const reason = `Not computed for more than ${formatNumber(maxLocksForWaits)} locks. `;
+		const link = h('a', { href: historyURL({}) }, 'Find waits in the history');
+		return section('longest-waits', title, emptyState(reason, link));
+	};
 	return {
 		title: 'Overview',
+		prefix: '',
 		async load(signal, viewSignal) {
-			const cluster = getJSON('cluster', {}, signal);
-			/** @type {Promise<Top | undefined>} */
-			const top = loadTop(viewSignal);
+			/** @type {Promise<import('../types').Cluster>} */
+			const cluster = fetchJSON('cluster', {}, { signal });
+			const top = loadTop(signal);
 			const problems = findProblems(top, signal);
 			const jobs = loadFailingJobs(signal);
-			const waits = cluster
-				.then(({ status }) => (status.locks > maxLocksForWaits ? undefined : loadWaits(viewSignal)))
-				.catch(() => undefined); // the section of the lost holds reports an error of the history
-			// The sections of the holders and of the jobs report their errors.
-			const summary = Promise.all([cluster, problems.catch(() => undefined), jobs.catch(() => undefined)]);
+			const pools = loadPools(signal).then((all) => all.filter(poolNeedsAttention));
+			// The sections report the errors of their own requests.
+			const holders = problems.catch(() => undefined);
+			const jobTable = jobs.catch(() => undefined);
+			const troubledPools = pools.catch(() => undefined);
+			const poolSection = loadSection('pools', 'Pools that need attention', pools, (list) =>
+				renderPools(list, visibleRows),
+			);
+			const lostTitle = heading('Expired or broken holds', 'in the last hour');
 			const sections = await Promise.all([
-				renderOrError(summary, (results) => renderSummary(...results)),
-				renderOrError(problems, renderProblems, true),
-				renderOrError(jobs, renderFailingJobs, true),
-				waits.then((records) => records && renderLongestWaits(records)),
-				renderOrError(loadLostHolds(viewSignal), (records) => records && renderLostHolds(records), true),
-				renderOrError(getJSON('timeline', {}, signal), (timeline) => renderCharts(timeline, false)),
-				renderOrError(top, (result) => result && renderContention(result), true),
-				renderOrError(cluster, renderNodes),
+				Promise.all([cluster, holders, jobTable, troubledPools]).then((results) => renderSummary(...results)),
+				loadSection('attention', 'Holders that need attention', problems, renderProblems),
+				loadSection('jobs', 'Jobs that need attention', jobs, renderFailingJobs),
+				Promise.all([troubledPools, poolSection]).then(([list, element]) => list?.length !== 0 && element),
+				cluster.then((result) => loadWaitsSection(result, viewSignal)),
+				loadSection('lost', lostTitle, loadLostHolds(viewSignal), renderLostHolds),
+				loadCharts('', signal),
+				loadSection('contended', 'Most contended locks', top, renderContention),
+				cluster.then(renderNodes),
 			]);
 			return sections.flat();
 		},
@@ -67,30 +95,33 @@ export function overviewView() {
  * @param {import('../types').Cluster} cluster
  * @param {Awaited<ReturnType<typeof findProblems>> | undefined} holders
  * @param {import('../types').JobTable | undefined} jobs
+ * @param {unknown[] | undefined} pools
  */
-function renderSummary(cluster, holders, jobs) {
+function renderSummary(cluster, holders, jobs, pools) {
 	const holderCount = new Set(holders?.problems.map((problem) => problem.holder)).size;
 	const jobCount = jobs?.total_failing ?? 0;
+	const poolCount = pools?.length ?? 0;
 	const subjects = [
-		holderCount && `${holders?.isPartial ? 'at least ' : ''}${pluralize(holderCount, 'holder')}`,
-		jobCount && pluralize(jobCount, 'job'),
+		holderCount ? `${holders?.isPartial ? 'at least ' : ''}${pluralize(holderCount, 'holder')}` : '',
+		jobCount ? pluralize(jobCount, 'job') : '',
+		poolCount ? pluralize(poolCount, 'pool') : '',
 	].filter(Boolean);
-	const verb = holderCount + jobCount === 1 ? 'needs' : 'need';
+	const verb = holderCount + jobCount + poolCount === 1 ? 'needs' : 'need';
 	const standbys = [...(holders?.standbys.values() ?? [])].reduce((sum, count) => sum + count, 0);
-	return renderHealth(cluster, subjects.length > 0 ? `${subjects.join(' and ')} ${verb} attention` : '', standbys);
+	return renderHealth(cluster, subjects.length > 0 ? `${formatList(subjects)} ${verb} attention` : '', standbys);
 }
 
-/** @param {import('./records.js').Records} records */
-const renderLostHolds = ({ holds }) =>
-	section(
-		'lost',
-		['Expired or broken holds ', h('small', {}, 'in the last hour')],
-		holds.length > 0 && renderHolds(newestFirst(holds), true),
-		note(
-			holds.length === 0 && 'None recorded. ',
-			h('a', { href: historyURL({ ended: lostHoldsQuery.ended }) }, 'View the last 24 hours'),
-		),
-	);
+/** @param {import('./load-records.js').Records} records */
+const renderLostHolds = (records) => [
+	records.holds.length > 0
+		? renderHolds(newestFirst(records.holds), true, undefined, visibleRows)
+		: emptyList('expired or broken holds', '', 'None recorded.'),
+	note(
+		`Recorded ${describeAge(records)}. `,
+		records.truncated ? `There are more than these ${records.holds.length}. ` : describeLimits(records),
+		h('a', { href: historyURL({ ended: lostHoldsQuery.ended }) }, 'View the last 24 hours'),
+	),
+];
 
 /** @param {Top} top */
 function renderContention(top) {
@@ -120,11 +151,7 @@ function renderContention(top) {
 				: '–',
 		],
 	}));
-	return section(
-		'contended',
-		['Most contended locks ', h('small', {}, `in the last ${period}`)],
-		rows.length === 0
-			? emptyState('No requests have had to wait. ', h('a', { href: '#/locks' }, 'View all locks'))
-			: table('Most contended locks', columns, rows),
-	);
+	if (rows.length === 0) return emptyState(`No requests have had to wait in the last ${period}.`);
+	const limit = rows.length === maxContendedLocks && ` Only the first ${maxContendedLocks} locks are listed.`;
+	return [table('Most contended locks', columns, rows, visibleRows), note(`The figures cover ${period}.`, limit)];
 }

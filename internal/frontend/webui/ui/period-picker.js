@@ -1,8 +1,9 @@
 // The controls that select the period of a history query.
 
-import { field, filterBar } from './components.js';
+import { field, filterBar } from './controls.js';
 import { h, userText } from './dom.js';
-import { checkPeriod } from './period.js';
+import { formatInterval, formatTime } from './format.js';
+import { checkPeriod, resolvePeriod } from './period.js';
 
 /** @typedef {import('./period.js').Period} Period */
 
@@ -18,6 +19,12 @@ function toInputValue(bound) {
 	const date = new Date(bound);
 	if (!bound.includes('T') || Number.isNaN(date.getTime())) return '';
 	return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+}
+
+/** @param {Period} period It must be valid. */
+function describePeriod(period) {
+	const interval = resolvePeriod(period);
+	return period.until ? formatInterval(interval) : `since ${formatTime(new Date(interval.from), true)}`;
 }
 
 /**
@@ -41,14 +48,16 @@ export function renderPeriodPicker(period, urlFor, isAutomatic) {
 	const oninput = (e) => /** @type {Element} */ (e.currentTarget).querySelector('input')?.setCustomValidity('');
 	const error = checkPeriod(period);
 	const isRelative = !error && !period.until && !period.since.includes('T');
-	const current = isAutomatic ? '' : period.since;
-	const choices = isRelative ? [...new Set([...presets, period.since])] : presets;
-	/** @type {(since: string) => [string, string, boolean]} */
-	const link = (since) => [since || 'auto', urlFor({ since, until: '' }), isRelative && since === current];
+	const relative = isAutomatic ? '' : period.since;
+	const custom = error ? 'invalid' : describePeriod(period);
+	/** @type {[string, string][]} */
+	const choices = (isAutomatic === undefined ? presets : ['', ...presets]).map((since) => [since, since || 'auto']);
+	/** @param {string} since */
+	const urlForChoice = (since) => urlFor(since === custom ? period : { since, until: '' });
 	return h(
 		'div',
 		{ class: 'period' },
-		filterBar('Period', (isAutomatic === undefined ? choices : ['', ...choices]).map(link)),
+		filterBar('Period', choices, isRelative ? relative : custom, urlForChoice),
 		h(
 			'details',
 			// The key reopens the form when the period becomes invalid.

@@ -1,10 +1,12 @@
 // The detail view of a pool: its members and items.
 
 import { clientLabel, describeContact, detail, livenessBadge, originDetails } from './client.js';
-import { emptyState, filterBar, lockLink, lockURL, missing, note, poolURL, section } from './components.js';
+import { emptyState, lockLink, lockURL, missing, note, poolURL, renderOmitted, section } from './components.js';
+import { readState } from './connection.js';
+import { filterBar, paginateArray } from './controls.js';
 import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, pluralize } from './format.js';
-import { readState } from './stale.js';
+import { renderPoolStatus } from './pools.js';
 import { sortKey, table } from './table.js';
 
 /**
@@ -13,9 +15,9 @@ import { sortKey, table } from './table.js';
  * @typedef {{ state: string, member: string }} Filter An empty field matches every item.
  */
 
-const pageSize = 200;
 // Every response has all items, so the pause between reloads grows with the pool.
 const pausePerItem = 0.5; // milliseconds
+const maxPause = 4_000;
 
 /** The severity of each item state, in the order of the filters. @type {Map<string, string>} */
 const severities = new Map([
@@ -33,9 +35,8 @@ const severities = new Map([
  */
 export function poolView(name, params) {
 	const filter = { state: params.get('state') ?? '', member: params.get('member') ?? '' };
-	const pageNumber = Math.max(Math.trunc(Number(params.get('page'))) || 1, 1);
 	// The members are omitted if they would push the selected items off the screen.
-	const showsMembers = !filter.state && !filter.member && pageNumber === 1;
+	const showsMembers = !filter.state && !filter.member && !(Number(params.get('page')) > 1);
 	return {
 		title: `Pool ${escapeInvisible(name)}`,
 		maxInterval: 2_000,
@@ -49,10 +50,10 @@ export function poolView(name, params) {
 				h('h1', { tabindex: -1, class: name.length > 80 && 'long' }, userText(name)),
 			];
 			if (!pool) return [...heading, h('p', { class: 'lead' }, 'This pool was deleted or does not exist.')];
-			this.minInterval = pool.items.length * pausePerItem;
+			this.minInterval = Math.min(pool.items.length * pausePerItem, maxPause);
 			return [
 				...heading,
-				h('p', { class: 'lead' }, describePool(pool)),
+				h('p', { class: 'lead' }, describePool(pool), ' ', renderPoolStatus(pool)),
 				note(
 					`Shards move to a new member after ${formatDuration(pool.settle_ms)}. The `,
 					h('a', { href: lockURL(name) }, "pool's lock"),
@@ -60,7 +61,7 @@ export function poolView(name, params) {
 				),
 				renderFilters(pool, filter),
 				showsMembers && pool.members.length > 0 && renderMembers(pool),
-				renderItems(pool, filter, pageNumber),
+				renderItems(pool, filter, params),
 			];
 		},
 	};
@@ -76,13 +77,15 @@ export const describePool = ({ size, member_count: members, waiting }) =>
  */
 function renderFilters({ name, items }, filter) {
 	const byState = Map.groupBy(items, (item) => item.state);
-	/** @type {Parameters<typeof filterBar>[1]} */
-	const links = [...severities.keys()].map((state) => [
+	/** @type {[string, string][]} */
+	const states = [...severities.keys()].map((state) => [
+		state,
 		`${state} (${formatNumber(byState.get(state)?.length ?? 0)})`,
-		poolURL(name, { state }),
-		state === filter.state,
 	]);
-	return filterBar('Show', [['everything', poolURL(name), !filter.state && !filter.member], ...links]);
+	const current = filter.member ? `${filter.state} shards of one member`.trim() : filter.state;
+	/** @param {string} state */
+	const urlFor = (state) => poolURL(name, state === current ? filter : { state });
+	return filterBar('Show', [['', 'everything'], ...states], current, urlFor);
 }
 
 /** @param {Pool} pool */
@@ -116,40 +119,27 @@ function renderMembers({ name, members, member_count: total }) {
 		'members',
 		'Members',
 		table('Members', columns, rows),
-		total > members.length && note(`Showing the first ${formatNumber(members.length)}.`),
+		renderOmitted(members.length, total),
 	);
 }
 
 /**
  * @param {Pool} pool
  * @param {Filter} filter
- * @param {number} pageNumber Counts from 1. A number past the end selects the last page.
+ * @param {URLSearchParams} params
  */
-function renderItems(pool, filter, pageNumber) {
+function renderItems(pool, filter, params) {
 	const { state, member } = filter;
 	const items = pool.items.filter(
 		(item) => (!state || item.state === state) && (!member || String(item.member) === member),
 	);
-	const lastPage = Math.max(Math.ceil(items.length / pageSize), 1);
-	const page = Math.min(pageNumber, lastPage);
 	const owner = pool.members.find(({ token }) => String(token) === member);
-	/** @type {(label: string, target: number, rel?: string) => Element} */
-	const pageLink = (label, target, rel) =>
-		h('a', { href: poolURL(pool.name, { ...filter, page: String(target) }), rel }, label);
+	/** @param {PoolItem[]} listed */
+	const renderList = (listed) => (listed.length > 0 ? renderItemTable(pool, listed) : emptyState('None.'));
 	return section(
 		'items',
 		member ? ['Shards of ', owner ? clientLabel(owner) : 'a former member'] : 'Items',
-		items.length > 0
-			? renderItemTable(pool, items.slice((page - 1) * pageSize, page * pageSize))
-			: emptyState('None.'),
-		lastPage > 1 &&
-			h(
-				'nav',
-				{ class: 'pagination', 'aria-label': 'Pages' },
-				missing(`Page ${page} of ${lastPage}`),
-				page > 1 && [pageLink('First page', 1), pageLink('Previous page', page - 1, 'prev')],
-				page < lastPage && [pageLink('Next page', page + 1, 'next'), pageLink('Last page', lastPage)],
-			),
+		paginateArray(items, params, renderList, (page) => poolURL(pool.name, { ...filter, page })),
 	);
 }
 

@@ -1,36 +1,50 @@
 // The list of pools.
 
-import { emptyState, note, poolLink, waiterCount } from './components.js';
+import { emptyList, poolLink, viewURL, waiterCount } from './components.js';
+import { readState } from './connection.js';
+import { filterForm, paginateArray } from './controls.js';
+import { minLongQueue } from './diagnosis.js';
 import { h } from './dom.js';
 import { formatNumber } from './format.js';
-import { readState } from './stale.js';
 import { sortKey, table } from './table.js';
 
 /** @typedef {import('../types').PoolStatus} PoolStatus */
 
-const maxRows = 1000;
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<PoolStatus[]>}
+ */
+export const loadPools = async (signal) => (await readState('pools', {}, signal)).pools;
 
-/** @returns {import('./refresh.js').View} */
-export const poolsView = () => ({
-	title: 'Pools',
-	async load(signal) {
-		/** @type {{ pools: PoolStatus[] }} */
-		const { pools } = await readState('pools', {}, signal);
-		const problemsFirst = pools.toSorted((a, b) => +hasProblem(b) - +hasProblem(a));
-		return [
-			h('h1', { tabindex: -1 }, 'Pools'),
-			pools.length > 0
-				? renderPools(problemsFirst.slice(0, maxRows))
-				: emptyState('No pools are defined. Try: ', h('code', {}, 'lockd pool set NAME --count 8')),
-			pools.length > maxRows &&
-				note(
-					`Showing ${formatNumber(maxRows)} of ${formatNumber(pools.length)}. Find the others in `,
-					h('a', { href: '#/locks' }, 'Locks'),
-					'.',
-				),
-		];
-	},
-});
+/**
+ * @param {URLSearchParams} params
+ * @returns {import('./refresh.js').View}
+ */
+export function poolsView(params) {
+	const filter = params.get('filter') ?? '';
+	const fields = [{ id: 'filter-text', label: 'Name contains', value: filter }];
+	/** @param {PoolStatus[]} pools */
+	const renderList = (pools) => {
+		if (pools.length > 0) return renderPools(pools);
+		if (filter) return emptyList('matching pools', '', 'No pools match.');
+		return emptyList('pools', '', 'No pools are defined. Try: ', h('code', {}, 'lockd pool set NAME --count 8'));
+	};
+	return {
+		title: 'Pools',
+		prefix: '',
+		updatesInPlace: !params.has('page'),
+		async load(signal) {
+			const all = await loadPools(signal);
+			const pools = all.filter(({ name }) => name.toLowerCase().includes(filter.toLowerCase()));
+			pools.sort((a, b) => +poolNeedsAttention(b) - +poolNeedsAttention(a));
+			return [
+				h('h1', { tabindex: -1 }, 'Pools'),
+				(all.length > 0 || filter) && filterForm(fields, ([text]) => viewURL('/pools', { filter: text })),
+				...paginateArray(pools, params, renderList, (page) => viewURL('/pools', { filter, page })),
+			];
+		},
+	};
+}
 
 /**
  * Returns the number of shards without an owner. A pool without members has no shards.
@@ -39,30 +53,34 @@ export const poolsView = () => ({
 const countUnowned = ({ member_count: members, free, delayed }) => (members > 0 ? free + delayed : 0);
 
 /** @param {PoolStatus} pool */
-const hasProblem = (pool) => pool.overdue > 0 || countUnowned(pool) > 0;
+export const poolNeedsAttention = (pool) => pool.overdue > 0 || countUnowned(pool) > 0 || pool.waiting >= minLongQueue;
 
 /**
  * Renders a badge for each reason that a pool has not settled.
  * @param {PoolStatus} pool
  */
-function renderStatus(pool) {
+export function renderPoolStatus(pool) {
 	/** @type {(count: number, severity: string, label: string) => Element | false} */
 	const badge = (count, severity, label) =>
 		count > 0 && h('span', { class: `badge ${severity}` }, `${formatNumber(count)} ${label}`);
 	const badges = [
 		badge(pool.overdue, 'critical', 'overdue'),
 		badge(countUnowned(pool), 'warning', 'unowned'),
+		pool.waiting >= minLongQueue && badge(pool.waiting, 'warning', 'waiting'),
 		badge(pool.moving - pool.overdue, 'neutral', 'moving'),
 	];
 	if (badges.some(Boolean)) return badges;
 	return pool.member_count > 0 && h('span', { class: 'badge healthy' }, 'all owned');
 }
 
-/** @param {PoolStatus[]} pools */
-function renderPools(pools) {
+/**
+ * @param {PoolStatus[]} pools
+ * @param {number} [limit] See table.
+ */
+export function renderPools(pools, limit) {
 	const columns = [
 		{ title: 'Pool' },
-		{ title: 'Status' },
+		{ title: 'Status', wraps: true },
 		{ title: 'Items', numeric: true },
 		{ title: 'Free', numeric: true, wideOnly: true },
 		{ title: 'Members', numeric: true, wideOnly: true },
@@ -72,10 +90,10 @@ function renderPools(pools) {
 		key: `pool ${pool.name}`,
 		cells: [
 			poolLink(pool.name),
-			renderStatus(pool),
+			renderPoolStatus(pool),
 			...[pool.size, pool.free, pool.member_count].map((n) => sortKey(n, formatNumber(n))),
 			waiterCount(pool.waiting),
 		],
 	}));
-	return table('Pools', columns, rows);
+	return table('Pools', columns, rows, limit);
 }

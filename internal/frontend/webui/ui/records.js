@@ -1,82 +1,22 @@
-// Loading and rendering of history records: summaries, failed waits and coverage.
+// Rendering of history records: summaries, failed waits and coverage.
 
-import { getJSON, lockRequest } from './api.js';
 import { blockerDetails, failedWait, renderMainBlocker } from './blockers.js';
 import { clientLabel, originDetails } from './client.js';
 import { duration, lockLink, missing, note, section, timelineLink } from './components.js';
 import { h, userText } from './dom.js';
 import { formatInterval, formatNumber, formatTime, pluralize } from './format.js';
-import { resolvePeriod, toInterval } from './period.js';
+import { toInterval } from './period.js';
 import { sortKey, table } from './table.js';
 
 /**
  * @typedef {import('../types').History} History
  * @typedef {import('./period.js').Interval} Interval
- * @typedef {History & { interval: Interval, gaps: Interval[], beforeStart?: Interval }} Records
- *   beforeStart is the part of the interval before the history starts. It is not among the gaps.
+ * @typedef {import('./load-records.js').Records} Records
  */
 
-// Shorter gaps, in milliseconds, are differences between the clocks of the browser and the nodes.
-const minGap = 3_000;
 const maxListedPeriods = 5;
 
-/**
- * Loads the history of one lock, or of the locks that match query.prefix if name is empty.
- * @param {string} name
- * @param {import('./period.js').Period} period
- * @param {import('./api.js').Query} query
- * @param {AbortSignal} [signal]
- * @returns {Promise<Records>}
- */
-export async function loadRecords(name, period, query, signal) {
-	const interval = resolvePeriod(period);
-	const [path, target] = name ? lockRequest(name, 'history') : ['history', {}];
-	const params = { ...query, ...target, since: period.since, until: period.until || undefined };
-	/** @type {History} */
-	const history = await getJSON(path, params, signal);
-	const gaps = findGaps(interval, history.coverage.map(toInterval));
-	const beforeStart = gaps[0]?.from === interval.from && precedesHistory(gaps[0], history) ? gaps.shift() : undefined;
-	return { ...history, interval, gaps, beforeStart };
-}
-
-/**
- * Returns the records of all kinds.
- * @param {History} history
- */
-export const allRecords = (history) => [
-	...history.holds,
-	...history.failed_waits,
-	...history.summaries,
-	...(history.wait_summaries ?? []),
-];
-
-/**
- * Reports whether the history starts at the end of a gap: the result is complete from then on, and
- * nothing suggests that a node has earlier records.
- * @param {Interval} gap
- * @param {History} history
- */
-function precedesHistory(gap, history) {
-	if (history.truncated || history.silent.length > 0 || history.outdated) return false;
-	const ends = allRecords(history).map((r) => ('to' in r ? Date.parse(r.to) : (r.ended_ms ?? Infinity)));
-	return history.coverage.some(({ from }) => Date.parse(from) === gap.to) && ends.every((end) => end >= gap.to);
-}
-
-/**
- * Returns the parts of an interval that are not covered.
- * @param {Interval} interval
- * @param {Interval[]} covered
- */
-function findGaps(interval, covered) {
-	const gaps = [];
-	let from = interval.from;
-	for (const part of covered.toSorted((a, b) => a.from - b.from)) {
-		gaps.push({ from, to: Math.min(part.from, interval.to) });
-		from = Math.max(from, part.to);
-	}
-	gaps.push({ from, to: interval.to });
-	return gaps.filter((gap) => gap.to - gap.from >= minGap);
-}
+export const onlySummarized = 'The holds of this period are only counted in the summaries below.';
 
 /** @param {Interval[]} intervals */
 function listIntervals(intervals) {
@@ -90,14 +30,18 @@ export const hasUnknownWaits = ({ holds, summaries }) =>
 	[...holds, ...summaries].some((record) => record.waited_unknown);
 
 /**
- * Returns a sentence about the periods that may lack records, or '' if there are none.
+ * Describes the periods and the nodes whose records may be missing.
  * @param {Records} records
- * @param {number} [since] Earlier periods are ignored.
+ * @returns {import('./dom.js').Child[]}
  */
-export function describeLimits({ gaps }, since = 0) {
-	const relevant = gaps.filter(({ to }) => to > since).map(({ from, to }) => ({ from: Math.max(from, since), to }));
-	return relevant.length > 0 ? `Records may be missing for ${listIntervals(relevant)}. ` : '';
-}
+export const describeLimits = ({ gaps, silent, outdated }) => [
+	gaps.length > 0 && `Records may be missing for ${listIntervals(gaps)}. `,
+	silent.length > 0 && h('span', { class: 'error' }, 'No response from ', userText(silent.join(', ')), '. '),
+	outdated && h('span', {}, 'No durable history is kept on ', userText(outdated.join(', ')), '. '),
+];
+
+/** @param {Records} records */
+export const describeAge = ({ loadedAt }) => `as of ${formatTime(loadedAt, true)}`;
 
 /**
  * Renders the periods that the records cover. They are called complete only if they list every hold
@@ -105,7 +49,7 @@ export function describeLimits({ gaps }, since = 0) {
  * @param {Records} records
  */
 export function renderCoverage(records) {
-	const { coverage, beforeStart, silent, outdated, later_gaps: laterGaps } = records;
+	const { coverage, beforeStart, later_gaps: laterGaps } = records;
 	const isSummarized = records.summaries.length > 0 || Boolean(records.wait_summaries?.length);
 	const claim = isSummarized || hasUnknownWaits(records) ? 'Recorded' : 'Complete';
 	return h(
@@ -116,25 +60,25 @@ export function renderCoverage(records) {
 		isSummarized && 'Some short holds or failed waits are only counted in summaries. ',
 		hasUnknownWaits(records) && 'Some waits are unknown. ',
 		describeLimits(records),
-		laterGaps && `Holds that ended during ${listIntervals(laterGaps.map(toInterval))} may be missing too. `,
-		silent.length > 0 && ['No response from ', userText(silent.join(', ')), '. '],
-		outdated && ['No durable history is kept on ', userText(outdated.join(', ')), '.'],
+		laterGaps && `Holds that ended during ${listIntervals(laterGaps.map(toInterval))} may be missing too.`,
 	);
 }
 
 /**
- * Renders the sections for failed waits, skips and summaries, each with at most maxRows rows.
+ * Renders the sections for failed waits, skips and summaries.
  * @param {Pick<History, 'failed_waits' | 'summaries' | 'wait_summaries'>} history
  * @param {boolean} showLock
- * @param {number} maxRows
  * @param {import('./holds.js').BlockerFinder} findBlockers
+ * @param {{ maxRows: number, href: string }} [limit] Size of each section, and the URL of the rest.
  */
-export function renderOtherRecords(history, showLock, maxRows, findBlockers) {
+export function renderOtherRecords(history, showLock, findBlockers, limit) {
+	const { maxRows = Infinity, href } = limit ?? {};
 	const waits = history.failed_waits.toSorted((a, b) => b.ended_ms - a.ended_ms);
 	const summaries = [...history.summaries, ...(history.wait_summaries ?? [])];
 	summaries.sort((a, b) => Date.parse(b.to) - Date.parse(a.to));
 	/** @param {unknown[]} all */
-	const limitNote = (all) => all.length > maxRows && note(`Showing the newest ${maxRows} of ${all.length}.`);
+	const limitNote = (all) =>
+		all.length > maxRows && note(`Showing the newest ${maxRows}. `, h('a', { href }, 'View all'));
 	/** @type {(id: string, title: string, listed: History['failed_waits']) => import('./dom.js').Child} */
 	const waitSection = (id, title, listed) =>
 		listed.length > 0 &&

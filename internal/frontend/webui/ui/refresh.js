@@ -1,81 +1,112 @@
-// Reloads the current view when its data changes.
+// Keeps the current view up to date, and reports when that fails.
 
-import { watch } from './api.js';
-import { sleep } from './sleep.js';
-import { usedStaleData } from './stale.js';
+import { fetchJSON, watch } from './api.js';
+import { identify, me, monitorNode } from './connection.js';
+import { sleep, untilVisible } from './sleep.js';
 
 /**
+ * @typedef {import('./dom.js').Child} Child
+ *
  * @typedef {object} View
  * @property {string} title
- * @property {import('./api.js').Query} [watch] The locks to watch. If omitted, the view is polled.
+ * @property {string} [prefix] Name prefix of the locks that the view lists. It is omitted if the
+ *   node either returns or denies all of the view's data.
+ * @property {import('./api.js').Query} [watch] The locks whose changes cause a reload.
  * @property {number} [minInterval] Minimum time between reloads, in milliseconds. A load may
  *   change it.
  * @property {number} [maxInterval] Time after which the view is reloaded without an event.
  * @property {boolean} [updatesInPlace] Keeps the focus and scroll position if only the URL's query
  *   changes.
- * @property {(signal: AbortSignal, viewSignal: AbortSignal) => Promise<import('./dom.js').Child[]>} load
- *   The first signal is aborted before the next reload, and the second when the user leaves the view.
+ * @property {(signal: AbortSignal, viewSignal: AbortSignal) => Promise<Child[]>} load
+ *   The first signal is aborted before the next reload, and the second when the view is discarded.
+ *
+ * @typedef {object} Listener
+ * @property {(view: View, children: Child[], unreachable: string[]) => void} onLoad The last
+ *   argument names the nodes that do not respond, if there is no leader.
+ * @property {(view: View) => void} onDelay Called when a load is taking long.
+ * @property {(error: Error) => void} onError Called when a load or a heartbeat has failed.
  */
 
-// Times between reloads, in milliseconds. Changes of liveness cause no events, so even a view with a
-// watch is polled.
+// Times in milliseconds. Changes of liveness cause no events, so even a view with a watch is polled.
 const defaultMinInterval = 500;
-const defaultMaxInterval = 5_000;
-const retryInterval = 5_000;
+const defaultMaxInterval = 3_000;
+// A load is late after this time. During a view's first load, the page shows other or older data.
+const firstLoadDelay = 500;
+const reloadDelay = 3_000;
+// If a watch has not started after this time, the view is loaded anyway.
+const watchStartTimeout = 300;
 
-// A watch cannot start without a leader. After this many milliseconds, the view is loaded anyway.
-const watchStartTimeout = 1_000;
+let reloadRequest = Promise.withResolvers();
 
-/**
- * Resolves when document.hidden has the given value, or when the signal is aborted.
- * @param {boolean} hidden
- * @param {AbortSignal} signal
- * @returns {Promise<void>}
- */
-const waitForHidden = (hidden, signal) =>
-	new Promise((resolve) => {
-		const check = () => {
-			if (document.hidden !== hidden && !signal.aborted) return;
-			document.removeEventListener('visibilitychange', check);
-			signal.removeEventListener('abort', check);
-			resolve();
-		};
-		document.addEventListener('visibilitychange', check);
-		signal.addEventListener('abort', check);
-		check();
-	});
+/** Reloads the current view as soon as its minimum interval permits. */
+export const requestReload = () => reloadRequest.resolve(undefined);
 
 /**
- * Loads a view, and reloads it after each event, subject to a minimum interval. A background tab
- * sends no requests and closes its watch.
- * @param {View} view
+ * Loads a view repeatedly. When the connection changes, it starts again with a new view, so that no
+ * cached result or pending request outlives an outage.
+ * @param {() => View} createView
  * @param {AbortSignal} signal Stops the loop.
- * @param {(children: import('./dom.js').Child[], isStale: boolean) => void} onLoad
- * @param {(error: Error) => void} onError
+ * @param {Listener} listener
  */
-export async function refreshLoop(view, signal, onLoad, onError) {
-	const { maxInterval = defaultMaxInterval } = view;
+export async function refreshLoop(createView, signal, listener) {
+	let connection = new AbortController();
+	monitorNode(signal, () => connection.abort(), listener.onError);
 	while (!signal.aborted) {
-		await waitForHidden(false, signal);
-		const iteration = new AbortController();
-		const abort = () => iteration.abort();
-		signal.addEventListener('abort', abort, { once: true });
-		try {
-			const started = view.watch ? watch(view.watch, iteration.signal) : Promise.reject(new Error('no watch'));
-			const changed = started.then(({ event }) => event).catch(() => sleep(maxInterval, iteration.signal));
-			await Promise.race([started.catch(() => {}), sleep(watchStartTimeout, iteration.signal)]);
-			const children = await view.load(iteration.signal, signal);
-			if (signal.aborted) return;
-			onLoad(children, usedStaleData(iteration.signal));
-			await Promise.race([changed, sleep(maxInterval, iteration.signal), waitForHidden(true, iteration.signal)]);
-		} catch (e) {
-			if (signal.aborted) return;
-			onError(/** @type {Error} */ (e));
-			await sleep(retryInterval, signal);
-		} finally {
-			abort();
-			signal.removeEventListener('abort', abort);
+		connection = new AbortController();
+		const viewSignal = AbortSignal.any([signal, connection.signal]);
+		const view = createView();
+		for (let delay = firstLoadDelay; !viewSignal.aborted; delay = reloadDelay) {
+			await untilVisible(viewSignal);
+			await refreshOnce(view, viewSignal, delay, listener);
 		}
-		await sleep(view.minInterval ?? defaultMinInterval, signal);
 	}
+}
+
+/**
+ * Loads a view, and waits until the next load is due.
+ * @param {View} view
+ * @param {AbortSignal} viewSignal
+ * @param {number} delay Time after which the load is late.
+ * @param {Listener} listener
+ */
+async function refreshOnce(view, viewSignal, delay, { onLoad, onDelay, onError }) {
+	const iteration = new AbortController();
+	const signal = AbortSignal.any([viewSignal, iteration.signal]);
+	const delayTimer = setTimeout(() => onDelay(view), delay);
+	reloadRequest = Promise.withResolvers();
+	try {
+		await identify(signal);
+		if (view.watch && !me?.no_leader) await startWatch(view.watch, signal);
+		const [children, unreachable] = await Promise.all([view.load(signal, viewSignal), findUnreachable(signal)]);
+		if (!signal.aborted) onLoad(view, children, unreachable);
+	} catch (e) {
+		if (!signal.aborted) onError(/** @type {Error} */ (e));
+	}
+	clearTimeout(delayTimer);
+	const minPause = sleep(view.minInterval ?? defaultMinInterval, viewSignal);
+	await Promise.race([reloadRequest.promise, sleep(view.maxInterval ?? defaultMaxInterval, signal)]);
+	iteration.abort();
+	await minPause;
+}
+
+/**
+ * Requests a reload at the next event. If the watch fails, polling takes its place.
+ * @param {import('./api.js').Query} query
+ * @param {AbortSignal} signal
+ */
+async function startWatch(query, signal) {
+	const started = watch(query, signal);
+	started.then(({ event }) => event).then(requestReload, () => {});
+	await Promise.race([started.catch(() => {}), sleep(watchStartTimeout, signal)]);
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<string[]>}
+ */
+async function findUnreachable(signal) {
+	if (!me?.no_leader) return [];
+	/** @type {import('../types').Cluster | undefined} */
+	const cluster = await fetchJSON('cluster', {}, { signal }).catch(() => undefined); // the view reports errors
+	return cluster?.unreachable ?? [];
 }

@@ -1,10 +1,10 @@
 // The detail view of a session: its client, liveness, holds and waits.
 
 import { clientLabel, describeContact, livenessBadge, originDetails } from './client.js';
-import { emptyState, historyURL, lockLinks, note, section } from './components.js';
+import { emptyState, historyURL, lockLinks, note, section, viewURL } from './components.js';
+import { readState } from './connection.js';
 import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration } from './format.js';
-import { readState } from './stale.js';
 import { table } from './table.js';
 
 /**
@@ -52,7 +52,7 @@ function renderSession(session) {
 		['Disconnect grace', session.grace_ms && formatDuration(session.grace_ms)],
 	];
 	const holdColumns = [
-		{ title: 'Lock' },
+		{ title: 'Lock', wraps: true },
 		{ title: 'Mode' },
 		{ title: 'Held for', numeric: true },
 		{ title: 'Token', numeric: true, wideOnly: true },
@@ -61,7 +61,7 @@ function renderSession(session) {
 		key: String(hold.token),
 		cells: [lockLinks(hold.names), userText(hold.mode), elapsedTime(hold.held_ms), String(hold.token)],
 	}));
-	const waitColumns = [{ title: 'Lock' }, { title: 'Mode' }, { title: 'Waiting for', numeric: true }];
+	const waitColumns = [{ title: 'Lock', wraps: true }, { title: 'Mode' }, { title: 'Waiting for', numeric: true }];
 	const waits = session.waits.map((wait) => ({
 		key: wait.names.join(),
 		cells: [lockLinks(wait.names), userText(wait.mode), elapsedTime(wait.waited_ms)],
@@ -72,8 +72,12 @@ function renderSession(session) {
 			{ class: 'facts' },
 			facts.flatMap(([name, value]) => (value ? [h('dt', {}, name), h('dd', {}, value)] : [])),
 		),
+		session.more &&
+			note(
+				'The session has more holds or waits than this page shows. ',
+				h('a', { href: viewURL('/locks', { find: session.identity, by: 'holder' }) }, 'List all of its locks'),
+			),
 		section('holds', 'Holds', holds.length ? table('Holds', holdColumns, holds) : emptyState('None.')),
 		section('waits', 'Waits', waits.length ? table('Waits', waitColumns, waits) : emptyState('None.')),
-		session.more && note('The session has more holds or waits than this page shows.'),
 	];
 }

@@ -1,10 +1,11 @@
 // The list of client sessions, grouped by host.
 
 import { describeContact, detail, isFailing, livenessBadge, originDetails, sessionURL } from './client.js';
-import { duration, emptyState, lockLinks, missing } from './components.js';
+import { duration, emptyState, lockLinks, viewURL } from './components.js';
+import { readState } from './connection.js';
+import { paginateAfter } from './controls.js';
 import { escapeInvisible, h, userText } from './dom.js';
-import { pluralize } from './format.js';
-import { readState } from './stale.js';
+import { formatNumber, pluralize } from './format.js';
 import { table } from './table.js';
 
 /**
@@ -16,7 +17,7 @@ const pageSize = 1000;
 const maxExpandedHosts = 5; // with more hosts than this, all groups start collapsed
 // The locks of each session take a request, so they are loaded for at most this many sessions.
 const maxInspectedSessions = 50;
-const maxListedLocks = 10; // per session
+const maxListedLocks = 3; // per session
 
 /**
  * @param {URLSearchParams} params
@@ -25,15 +26,17 @@ const maxListedLocks = 10; // per session
 export const sessionsView = (params) => ({
 	title: 'Sessions',
 	async load(signal) {
-		const after = params.get('after') ?? undefined;
+		const after = params.get('after') ?? '';
 		/** @type {import('../types').Sessions} */
-		const page = await readState('sessions', { limit: pageSize, after }, signal);
+		const page = await readState('sessions', { limit: pageSize, after: after || undefined }, signal);
 		// Sort the hosts by number of failing sessions, then by number of sessions, then by name.
 		const hosts = [...Map.groupBy(page.sessions, (s) => s.host)].sort(
 			([hostA, a], [hostB, b]) =>
 				countFailing(b) - countFailing(a) || b.length - a.length || (hostA < hostB ? -1 : 1),
 		);
 		const details = await loadDetails(hosts, signal);
+		const groups = hosts.map(([host, list]) => renderHost(host, list, details, hosts.length <= maxExpandedHosts));
+		const content = hosts.length > 0 ? groups : renderEmpty(after);
 		return [
 			h('h1', { tabindex: -1 }, 'Sessions'),
 			h(
@@ -41,23 +44,16 @@ export const sessionsView = (params) => ({
 				{ class: 'lead' },
 				"A session owns a client's locks. It expires if no keepalive arrives within its TTL.",
 			),
-			hosts.length === 0 && emptyState('No active sessions. Try: ', h('code', {}, 'lockd lock demo -- sleep 60')),
-			...hosts.map(([host, sessions]) => renderHost(host, sessions, details, hosts.length <= maxExpandedHosts)),
-			(after || page.next) &&
-				h(
-					'nav',
-					{ class: 'pagination', 'aria-label': 'Pages' },
-					after && h('a', { href: '#/sessions' }, 'First page'),
-					page.next &&
-						h(
-							'a',
-							{ href: `#/sessions?${new URLSearchParams({ after: String(page.next) })}`, rel: 'next' },
-							'Next page',
-						),
-				),
+			...paginateAfter(content, after, page.next, (cursor) => viewURL('/sessions', { after: cursor })),
 		];
 	},
 });
+
+/** @param {string} after */
+const renderEmpty = (after) =>
+	after
+		? emptyState('No further sessions.')
+		: emptyState('No active sessions. Try: ', h('code', {}, 'lockd lock demo -- sleep 60'));
 
 /** @param {Session[]} sessions */
 const countFailing = (sessions) => sessions.filter((s) => isFailing(s.liveness)).length;
@@ -83,13 +79,17 @@ async function loadDetails(hosts, signal) {
 }
 
 /**
- * @param {{ names: string[] }[] | undefined} requests
+ * @param {string} id The session.
+ * @param {{ names: string[] }[] | undefined} requests Undefined if they were not loaded.
  * @param {boolean} [hasMore]
  */
-function renderLocks(requests = [], hasMore = false) {
+function renderLocks(id, requests, hasMore) {
+	const href = sessionURL(id);
+	if (!requests) return h('a', { href, class: 'muted' }, 'not loaded');
 	const names = requests.flatMap((request) => request.names).filter(Boolean);
-	const isCut = names.length > maxListedLocks || (hasMore && names.length > 0);
-	return [...lockLinks(names.slice(0, maxListedLocks)), isCut && missing(' and more')];
+	const omitted = names.length - maxListedLocks;
+	const more = `and ${hasMore ? 'at least ' : ''}${formatNumber(omitted)} more`;
+	return [...lockLinks(names.slice(0, maxListedLocks)), omitted > 0 && h('a', { href, class: 'muted' }, ` ${more}`)];
 }
 
 /**
@@ -99,12 +99,12 @@ function renderLocks(requests = [], hasMore = false) {
  * @param {boolean} expanded
  */
 function renderHost(host, sessions, details, expanded) {
-	const locksURL = `#/locks?${new URLSearchParams({ find: host, by: 'host' })}`;
+	const locksURL = viewURL('/locks', { find: host, by: 'host' });
 	const columns = [
 		{ title: 'Client' },
 		{ title: 'Liveness' },
-		{ title: 'Holds' },
-		{ title: 'Waits for', wideOnly: true },
+		{ title: 'Holds', wraps: true },
+		{ title: 'Waits for', wideOnly: true, wraps: true },
 		{ title: 'PID', numeric: true, wideOnly: true },
 		{ title: 'TTL', numeric: true, wideOnly: true },
 	];
@@ -115,8 +115,8 @@ function renderHost(host, sessions, details, expanded) {
 			cells: [
 				h('a', { href: sessionURL(s.id) }, userText(s.identity || 'unnamed client')),
 				livenessBadge(s.liveness),
-				locks ? renderLocks(locks.holds, locks.more) : h('a', { href: sessionURL(s.id) }, 'not loaded'),
-				renderLocks(locks?.waits, locks?.more),
+				renderLocks(s.id, locks?.holds, locks?.more),
+				renderLocks(s.id, locks?.waits, locks?.more),
 				s.pid || '',
 				duration(s.ttl_ms),
 			],

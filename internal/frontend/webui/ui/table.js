@@ -1,6 +1,7 @@
 // Sortable tables whose rows take one line and expand to show details.
 
 import { h } from './dom.js';
+import { formatNumber } from './format.js';
 
 /** @typedef {import('./dom.js').Child} Child */
 
@@ -9,6 +10,7 @@ import { h } from './dom.js';
  * @property {string} title
  * @property {boolean} [numeric] Aligns the column to the right, and sorts it descending first.
  * @property {boolean} [wideOnly] On narrow screens, moves the value to the details of its row.
+ * @property {boolean} [wraps] Allows several lines, for text that must be read without expanding.
  * @property {boolean} [isAction] Exposes the title to screen readers only, and disables sorting.
  *
  * @typedef {object} Row
@@ -16,7 +18,7 @@ import { h } from './dom.js';
  * @property {(Child | Child[])[]} cells A cell sorts by its sortKey, or else by its text.
  * @property {Child[]} [details]
  *
- * @typedef {{ column?: string, isDescending?: boolean, expanded: Set<string> }} TableState
+ * @typedef {{ column?: string, isDescending?: boolean, showsAll?: boolean, expanded: Set<string> }} TableState
  */
 
 /** The user's choices, by route and table label. @type {Map<string, TableState>} */
@@ -37,8 +39,9 @@ export const sortKey = (value, ...children) => h('span', { 'data-sort': value },
  * @param {string} label Accessible name of the table. It must be unique within the view.
  * @param {(Column | false)[]} columns
  * @param {Row[]} rows
+ * @param {number} [limit] Further rows are counted, and hidden until the user requests them.
  */
-export function table(label, columns, rows) {
+export function table(label, columns, rows, limit = Infinity) {
 	const visible = columns.filter((column) => column !== false);
 	/** @type {Map<string, number>} */
 	const keyCounts = new Map();
@@ -49,12 +52,26 @@ export function table(label, columns, rows) {
 		return renderRow(visible, { ...row, key, cells: row.cells.filter((_, i) => columns[i]) }, position);
 	});
 	const head = h('thead', {}, h('tr', {}, visible.map(renderHeader)));
-	return h('table', { class: 'rows', 'aria-label': label }, head, h('tbody', {}, body));
+	const footer = rows.length > limit && renderFooter(limit, rows.length, visible.length);
+	return h('table', { class: 'rows', 'aria-label': label }, head, h('tbody', {}, body), footer);
+}
+
+/**
+ * @param {number} limit
+ * @param {number} total
+ * @param {number} columnCount
+ */
+function renderFooter(limit, total, columnCount) {
+	/** @param {Event} e */
+	const onclick = (e) => changeState(e, (state) => Object.assign(state, { showsAll: true }));
+	const button = h('button', { type: 'button', class: 'link', onclick }, 'Show all');
+	const cell = h('td', { colspan: columnCount }, `Showing ${limit} of ${formatNumber(total)}. `, button);
+	return h('tfoot', { 'data-limit': limit }, h('tr', {}, cell));
 }
 
 /** @param {Column} column */
-const classFor = ({ numeric, wideOnly }) =>
-	[numeric && 'numeric', wideOnly && 'wide-only'].filter(Boolean).join(' ') || null;
+const classFor = ({ numeric, wideOnly, wraps }) =>
+	[numeric && 'numeric', wideOnly && 'wide-only', wraps && 'wraps'].filter(Boolean).join(' ') || null;
 
 /** @param {Column} column */
 function renderHeader(column) {
@@ -141,7 +158,7 @@ export function restoreTables(container) {
 
 /** @param {HTMLTableElement} element */
 function applyState(element) {
-	const { column, isDescending, expanded } = stateOf(element);
+	const { column, isDescending, showsAll = false, expanded } = stateOf(element);
 	const headers = [...element.rows[0].cells];
 	const index = headers.findIndex((header) => header.textContent === column);
 	for (const header of headers) header.removeAttribute('aria-sort');
@@ -156,8 +173,11 @@ function applyState(element) {
 			value: sortValue(row.cells[index]),
 		}));
 	entries.sort((a, b) => compareValues(a.value, b.value, isDescending ? -1 : 1) || a.position - b.position);
-	for (const { row, details } of entries) {
-		details.hidden = !expanded.has(row.dataset.key ?? '');
+	const limit = element.tFoot && !showsAll ? Number(element.tFoot.dataset.limit) : Infinity;
+	element.tFoot?.toggleAttribute('hidden', showsAll);
+	for (const [i, { row, details }] of entries.entries()) {
+		row.hidden = i >= limit;
+		details.hidden = row.hidden || !expanded.has(row.dataset.key ?? '');
 		row.querySelector('.toggle')?.setAttribute('aria-expanded', String(!details.hidden));
 		body.append(row, details);
 	}

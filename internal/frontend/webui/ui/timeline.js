@@ -30,7 +30,7 @@ const tickSteps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200
 );
 
 /**
- * @param {import('./records.js').Records} records
+ * @param {import('./load-records.js').Records} records
  * @param {import('../types').Lock} lock Supplies the current holders and waiters.
  * @param {import('./period.js').Period} period
  * @param {boolean} fitsActivity Narrows the axis to the part of the period that has bars.

@@ -2,23 +2,21 @@
 
 import { blockerDetails, blockerFinder, failedWait, renderMainBlocker, waitBefore } from './blockers.js';
 import { clientLabel, detail } from './client.js';
-import { duration, emptyState, lockLink, missing, note, section, timelineLink } from './components.js';
+import { duration, emptyList, historyURL, lockLink, missing, note, timelineLink } from './components.js';
 import { h } from './dom.js';
-import { formatTime } from './format.js';
 import { toInterval } from './period.js';
-import { describeLimits, hasUnknownWaits } from './records.js';
+import { describeAge, describeLimits, hasUnknownWaits } from './records.js';
 import { table } from './table.js';
 
-const periodLength = 24 * 3_600_000; // in milliseconds
-const maxRows = 5;
+const visibleRows = 5;
 
 /**
  * Renders the longest wait of each lock, longest first.
- * @param {import('./records.js').Records} records
+ * @param {import('./load-records.js').Records} records
  */
 export function renderLongestWaits(records) {
 	const findBlockers = blockerFinder(records);
-	const since = records.interval.to - periodLength;
+	const since = records.interval.from;
 	const listed = [
 		...records.holds.map((hold) => ({ client: hold, wait: waitBefore(hold), end: 'granted' })),
 		...records.failed_waits
@@ -40,7 +38,7 @@ export function renderLongestWaits(records) {
 		{ title: 'Waiter', wideOnly: true },
 		{ title: 'Queued at', numeric: true, wideOnly: true },
 	];
-	const rows = longest.slice(0, maxRows).map(({ name, ms, from, to, entry }) => {
+	const rows = longest.map(({ name, ms, from, to, entry }) => {
 		const blockers = entry && findBlockers(entry.wait);
 		return {
 			key: name,
@@ -54,11 +52,14 @@ export function renderLongestWaits(records) {
 			details: blockers && [detail('Result', entry.end), ...blockerDetails(blockers)],
 		};
 	});
-	const asOf = formatTime(new Date(records.interval.to), true);
-	return section(
-		'longest-waits',
-		['Longest waits ', h('small', {}, `per lock, in the 24 hours until ${asOf}`)],
-		rows.length > 0 ? table('Longest waits', columns, rows) : emptyState('None recorded.'),
-		note(describeLimits(records, since), hasUnknownWaits(records) && 'Some waits are unknown.'),
-	);
+	const emptyText = records.truncated ? 'None among the newest records.' : 'None recorded.';
+	return [
+		rows.length > 0 ? table('Longest waits', columns, rows, visibleRows) : emptyList('waits', '', emptyText),
+		note(
+			`Recorded ${describeAge(records)}. `,
+			describeLimits(records),
+			hasUnknownWaits(records) && 'Some waits are unknown. ',
+			records.cutoff && h('a', { href: historyURL({ until: records.cutoff }) }, 'Older records'),
+		),
+	];
 }

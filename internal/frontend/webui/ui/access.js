@@ -1,0 +1,38 @@
+// The user's permissions. The node enforces them; the UI only explains what they hide.
+
+import { me } from './connection.js';
+import { h, userText } from './dom.js';
+
+export const isSignedOut = () => me?.identity === 'anonymous';
+
+/** Every permission for a lock includes the permission to see it. */
+const visiblePrefixes = () => (me?.may ?? []).filter(({ verb }) => verb !== 'admin').map(({ prefix }) => prefix);
+
+/**
+ * Reports whether the user may see all locks whose names start with a text.
+ * @param {string} name
+ */
+export const canSee = (name) => !me?.rules || visiblePrefixes().some((prefix) => name.startsWith(prefix));
+
+/** @param {string} name */
+export const canBreak = (name) =>
+	!me?.rules || (me.may ?? []).some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
+
+/** Renders a button that opens the sign-in form. */
+export const signInButton = (label = 'Sign in') =>
+	h('button', { type: 'button', class: 'link', 'data-sign-in': true }, label);
+
+/**
+ * Explains which part of a list the permissions hide. Returns nothing if they hide nothing.
+ * @param {string} prefix Name prefix of the locks that the list covers.
+ * @returns {import('./dom.js').Child[]}
+ */
+export function describeScope(prefix) {
+	if (canSee(prefix)) return [];
+	const names = [...new Set(visiblePrefixes())]
+		.sort()
+		.flatMap((visible, i) => [i > 0 && ' or ', h('code', {}, userText(visible))]);
+	const scope = names.length > 0 ? ['only names that start with ', ...names] : ['no locks'];
+	if (isSignedOut()) return ['You are not signed in, so this page shows ', ...scope, '. ', signInButton()];
+	return ['With your permissions, this page shows ', ...scope, '. ', signInButton('Use another credential')];
+}
