@@ -23,6 +23,11 @@ type HistoryQuery struct {
 	// Name selects one lock. If it is empty, the query selects all locks that start with Prefix.
 	Name, Prefix string
 
+	// Search selects only the locks whose name contains this text, ignoring case. It cannot be
+	// combined with Name. The nodes apply it before Limit. A node of release 0.5.0 does not, so it
+	// can truncate a result that has fewer than Limit records.
+	Search string
+
 	// Since and Until select the records that overlap this period. A zero time means no limit.
 	Since, Until time.Time
 
@@ -199,6 +204,10 @@ func (q *HistoryQuery) validate() error {
 	switch {
 	case q.Name != "" && q.Prefix != "":
 		return errors.New("a query cannot have both a name and a prefix")
+	case q.Name != "" && q.Search != "":
+		return errors.New("a query cannot have both a name and a search")
+	case len(q.Search) > locktypes.MaxNameLen:
+		return fmt.Errorf("search exceeds %d bytes", locktypes.MaxNameLen)
 	case len(q.Name)+len(q.Prefix) > locktypes.MaxNameLen:
 		return fmt.Errorf("name or prefix exceeds %d bytes", locktypes.MaxNameLen)
 	case !q.Until.IsZero() && q.Until.Before(q.Since):
@@ -240,7 +249,7 @@ func (q *historyQuery) encode(now time.Time) *wire.History {
 	for _, outcome := range slices.Compact(slices.Sorted(slices.Values(q.Outcomes))) {
 		req.Outcomes = append(req.Outcomes, uint16(outcome))
 	}
-	req.Latest = q.Latest
+	req.Latest, req.Search = q.Latest, q.Search
 	return req
 }
 

@@ -2,7 +2,9 @@ package client
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -18,6 +20,8 @@ type historyPart struct {
 	holds     map[pastHoldKey]HoldRecord
 	summaries map[summaryKey]HistorySummary
 	waits     map[failedWaitKey]FailedWait
+
+	ignoresSearch bool // the response had records of other locks, as that of a 0.5.0 node does
 }
 
 type pastHoldKey struct {
@@ -104,7 +108,23 @@ func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 			Began: r.timeOf(w.Period.FromAgo), Ended: r.timeOf(w.Period.ToAgo),
 		}
 	}
+	if q.Search != "" {
+		p.applySearch(strings.ToLower(q.Search))
+	}
 	return p
+}
+
+// applySearch removes the records of locks whose names do not contain the lowercase text. The
+// cutoff remains, because those records may have displaced matching ones.
+func (p *historyPart) applySearch(text string) {
+	omits := func(name string) bool {
+		matches := strings.Contains(strings.ToLower(name), text)
+		p.ignoresSearch = p.ignoresSearch || !matches
+		return !matches
+	}
+	maps.DeleteFunc(p.holds, func(k pastHoldKey, _ HoldRecord) bool { return omits(k.name) })
+	maps.DeleteFunc(p.summaries, func(k summaryKey, _ HistorySummary) bool { return omits(k.name) })
+	maps.DeleteFunc(p.waits, func(k failedWaitKey, _ FailedWait) bool { return omits(k.name) })
 }
 
 func (r *historyResponse) decodeHold(w *wire.HoldRecord) HoldRecord {

@@ -106,6 +106,9 @@ func (p *historyPart) knowsEnded(key pastHoldKey, lagging *historyPart) bool {
 	if _, isListed := p.holds[key]; isListed || p.index <= lagging.index || len(p.coverage) == 0 {
 		return false
 	}
+	if p.ignoresSearch && !p.cutoff.IsZero() {
+		return false // the records of other locks may have displaced the hold
+	}
 	lastSeen := lagging.holds[key].Began
 	if n := len(lagging.coverage); n > 0 && lagging.coverage[n-1].To.After(lastSeen) {
 		lastSeen = lagging.coverage[n-1].To

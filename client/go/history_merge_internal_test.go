@@ -324,3 +324,33 @@ func TestMergeCutoffAdvances(t *testing.T) {
 		}
 	}
 }
+
+// TestMergeFiltersReplyThatIgnoresSearch merges the reply of a 0.5.0 node, in which other locks have
+// displaced the matching records.
+func TestMergeFiltersReplyThatIgnoresSearch(t *testing.T) {
+	q := HistoryQuery{Search: "QUIET"}
+	coverage := []wire.Period{agoPeriod(100, 0)}
+	busy := []wire.HistorySummary{{Name: "busy", Period: agoPeriod(9, 8), Count: 1}}
+	old := wire.HistoryReply{
+		Filtered: true, Index: 2, Coverage: coverage, Truncated: true, CutoffAgo: 10 * time.Second,
+		Holds:       []wire.HoldRecord{{Name: "busy", Token: 2}, {Name: "Quiet/new", Token: 3}},
+		FailedWaits: []wire.FailedWait{{Name: "busy"}}, Summaries: busy, WaitSummaries: busy,
+	}
+	h := mergeReplies(q, old)
+	if len(h.Holds) != 1 || len(h.FailedWaits)+len(h.Summaries)+len(h.WaitSummaries) != 0 {
+		t.Errorf("got %+v, want only the hold of Quiet/new", h)
+	}
+	cutoff := mergeNow.Add(-old.CutoffAgo)
+	if !h.Truncated || !h.Cutoff.Equal(cutoff) || len(h.Coverage) != 1 || !h.Coverage[0].From.After(cutoff) {
+		t.Errorf("got %+v, want a truncated result that covers only the time after %v", h, cutoff)
+	}
+
+	// The old node has applied more entries, but its reply does not show that this hold has ended.
+	lagging := wire.HistoryReply{
+		Filtered: true, Index: 1, Coverage: coverage,
+		Holds: []wire.HoldRecord{{Name: "quiet/old", Token: 1, StartedAgo: time.Minute}},
+	}
+	if h := mergeReplies(q, old, lagging); len(h.Holds) != 2 {
+		t.Errorf("got holds %+v, want those of quiet/old and Quiet/new", h.Holds)
+	}
+}

@@ -17,6 +17,9 @@ func TestQueryHistoryRejectsInvalidQueries(t *testing.T) {
 		c := env.newClient("a")
 		for _, q := range []client.HistoryQuery{
 			{Name: "a", Prefix: "b"},
+			{Name: "a", Search: "a"},
+			{Search: strings.Repeat("x", 513)},
+			{Search: "\xff"},
 			{Prefix: strings.Repeat("x", 513)},
 			{Since: time.Now(), Until: time.Now().Add(-time.Second)},
 			{Limit: client.MaxHistoryLimit + 1},

@@ -34,6 +34,7 @@ func parseHistoryQuery(req *request) (q client.HistoryQuery, err error) {
 	var params struct {
 		Name     *string   `json:"name"`
 		Prefix   *string   `json:"prefix"`
+		Search   string    `json:"search"`
 		Since    string    `json:"since"`
 		Until    string    `json:"until"`
 		Ended    []string  `json:"ended"`
@@ -49,12 +50,15 @@ func parseHistoryQuery(req *request) (q client.HistoryQuery, err error) {
 			return q, err
 		}
 	}
-	q = client.HistoryQuery{Name: req.name, Latest: params.Latest, Limit: int(params.Limit)}
+	q = client.HistoryQuery{Name: req.name, Search: params.Search, Latest: params.Latest, Limit: int(params.Limit)}
 	if params.Prefix != nil {
 		if req.name != "" {
 			return q, invalidRequest("prefix and name are mutually exclusive")
 		}
 		q.Prefix = *params.Prefix
+	}
+	if q.Search != "" && q.Name != "" {
+		return q, invalidRequest("search and name are mutually exclusive")
 	}
 	if q.Since, err = parsePastTime("since", params.Since, req.arrivedAt); err != nil {
 		return q, err

@@ -52,8 +52,47 @@ func TestHistoryParameters(t *testing.T) {
 		for _, path := range []string{
 			"/v1/history?since=12", "/v1/history?since=1h&until=2h", "/v1/history?ended=lost", "/v1/history?limit=1001",
 			"/v1/history?since=2999-01-01T00:00:00Z", "/v1/locks/a/history?prefix=a",
+			"/v1/locks/a/history?search=a", "/v1/history?name=a&search=a", "/v1/history?search=%FF",
 		} {
 			n.checkStatus(http.StatusBadRequest, "GET", path, "")
+		}
+	})
+}
+
+// TestHistorySearchPrecedesLimit buries each kind of record under newer ones of other locks. The
+// result would be truncated if any of the three nodes ignored the search.
+func TestHistorySearchPrecedesLimit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := connect(t, testcluster.StartBubble(t, 3, testcluster.BubbleLocalHTTP), 0)
+		use := func(name string) {
+			for range 12 { // enough for a summary of holds
+				var l lease
+				n.doJSON("POST", "/v1/locks/"+name, `{}`, &l)
+				n.doJSON("DELETE", l.URL, "", nil)
+			}
+			n.doJSON("POST", "/v1/locks/"+name, `{"ttl":"1h"}`, nil)
+			for range 12 { // enough for a summary of waits
+				n.doJSON("POST", "/v1/locks/"+name, `{"wait":"100ms"}`, nil)
+			}
+		}
+		time.Sleep(3 * time.Second)
+		use("a-%C3%84rger")
+		for i := range 15 {
+			use(fmt.Sprint("busy", i))
+		}
+		for query, want := range map[string]string{
+			"search=%C3%A4RG":             "11 1 10 1 false",
+			"search=%C3%A4RG&prefix=a-":   "11 1 10 1 false",
+			"search=%C3%A4RG&prefix=busy": "0 0 0 0 false",
+			"search=none":                 "0 0 0 0 false",
+		} {
+			var h apitypes.History
+			n.doJSON("GET", "/v1/history?limit=12&"+query, "", &h)
+			got := fmt.Sprint(len(h.Holds), len(h.Summaries), len(h.FailedWaits), len(h.WaitSummaries), h.Truncated)
+			if got != want || len(h.UnreachableNodes) > 0 {
+				t.Errorf("%s: got %s without the nodes %q, want %s", query, got, h.UnreachableNodes, want)
+			}
 		}
 	})
 }

@@ -31,6 +31,9 @@ type History struct {
 	Outcomes []uint16 `wire:"16" optional:"true"`
 	// Latest is true to select, of the matching holds that have ended, only the last of each lock.
 	Latest bool `optional:"true"`
+	// Search is a text that the lock name must contain, ignoring case. It applies only to a query by
+	// prefix. An empty string matches all names.
+	Search string `wire:"512" optional:"true"`
 }
 
 // Type returns [TypeHistory].

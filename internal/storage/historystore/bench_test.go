@@ -71,6 +71,7 @@ func BenchmarkQueryFullStore(b *testing.B) {
 	}
 	for name, q := range map[string]historystore.Query{
 		"name": {Name: l.names[7]}, "newest": {Prefix: "pairs/", Limit: 1000}, "expired": expired,
+		"search": {Search: "no match"},
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()

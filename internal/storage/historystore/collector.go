@@ -1,10 +1,13 @@
 package historystore
 
 import (
+	"bytes"
 	"cmp"
 	"math"
 	"slices"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/lockd/lockd/internal/locktable"
 	"github.com/lockd/lockd/internal/protocol/holdorder"
@@ -18,6 +21,9 @@ type collector struct {
 	lists  [numKinds]recordList
 	// superseded holds the tokens of the forgotten holds to omit; see Store.findSuperseded.
 	superseded map[uint64]bool
+
+	search    []byte // query.Search in lowercase
+	lowercase []byte // buffer of matchesSearch
 }
 
 // recordList holds up to twice the limit of records of one kind, in any order.
@@ -36,6 +42,7 @@ type recordList struct {
 // newCollector returns a collector that ignores records that ended before oldest.
 func newCollector(q *Query, oldest int64) *collector {
 	c := &collector{query: q, limit: cmp.Or(q.Limit, MaxLimit), period: span{from: oldest, to: math.MaxInt64}}
+	c.search = bytes.ToLower([]byte(q.Search))
 	c.period.from = max(oldest, unixNano(q.Since))
 	if !q.Until.IsZero() {
 		c.period.to = unixNano(q.Until)
@@ -76,7 +83,20 @@ func (c *collector) matches(r *rawRecord) bool {
 		(len(q.EndReasons) == 0 || slices.Contains(q.EndReasons, r.endReason) ||
 			(r.flags&flagBreak != 0 && slices.Contains(q.EndReasons, locktable.Broken))) &&
 		(r.endReason != locktable.Forgotten || !c.superseded[r.token()]) &&
+		(q.Search == "" || c.matchesSearch(r.name)) &&
 		(q.Visible == nil || q.Visible(string(r.name)))
+}
+
+// matchesSearch reports whether name contains the query's search text. It reuses a buffer, because
+// bytes.ToLower would allocate for every record.
+func (c *collector) matchesSearch(name []byte) bool {
+	lower := c.lowercase[:0]
+	for len(name) > 0 {
+		r, size := utf8.DecodeRune(name)
+		lower, name = utf8.AppendRune(lower, unicode.ToLower(r)), name[size:]
+	}
+	c.lowercase = lower
+	return bytes.Contains(lower, c.search)
 }
 
 // addFrames collects the matching records, and returns the periods of the valid frames. It starts

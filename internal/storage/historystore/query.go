@@ -28,6 +28,7 @@ var ErrTimeout = errors.New("history query timed out: the disk is slow or other 
 type Query struct {
 	Name   string // exact lock name; empty matches all names
 	Prefix string // prefix of the lock name
+	Search string // text that the lock name must contain, ignoring case
 	// Since and Until select the records that overlap this period. A zero time means no bound.
 	Since, Until time.Time
 	// EndReasons, if not empty, selects holds and their summaries by end reason, and excludes

@@ -67,8 +67,8 @@ func (o *oracle) checkHistory(c historyCheck) {
 func (c *historyCheck) fail(kind, name, format string, args ...any) {
 	q := c.query
 	c.w.fail(kind, name, "history of %q for %s (HTTP %t, ended %v, outcomes %v, latest %t, limit %d, "+
-		"since %t, until %t) took %v, covers %s and lacks the nodes %v: %s",
-		q.Name+q.Prefix, c.role.name, c.isHTTP, q.Ended, q.Outcomes, q.Latest, q.Limit,
+		"search %q, since %t, until %t) took %v, covers %s and lacks the nodes %v: %s",
+		q.Name+q.Prefix, c.role.name, c.isHTTP, q.Ended, q.Outcomes, q.Latest, q.Limit, q.Search,
 		!q.Since.IsZero(), !q.Until.IsZero(), c.duration, c.w.formatPeriods(c.result.Coverage...), c.result.Silent,
 		fmt.Sprintf(format, args...))
 }
@@ -76,7 +76,7 @@ func (c *historyCheck) fail(kind, name, format string, args ...any) {
 // selects reports whether the result must include the records of a lock.
 func (c *historyCheck) selects(name string) bool {
 	return name == cmp.Or(c.query.Name, name) && strings.HasPrefix(name, c.query.Prefix) &&
-		c.w.allowed(c.role, access.See, name)
+		strings.Contains(name, strings.ToLower(c.query.Search)) && c.w.allowed(c.role, access.See, name)
 }
 
 // checkName checks the lock name of a record.

@@ -50,7 +50,7 @@ func (a *actor) queryHistory(ctx context.Context) {
 		q.Name = oneOf(a.rand, a.names...)
 		_ = a.do(ctx, action, access.See, []string{q.Name}, run)
 	} else {
-		q.Prefix = a.pickPrefix()
+		q.Prefix, q.Search = a.pickPrefix(), oneOf(a.rand, "", "", "x", "/X", "SEM")
 		a.doPrefixQuery(ctx, action, q.Prefix, run)
 	}
 }
@@ -75,7 +75,7 @@ func (a *actor) checkHistory(ctx context.Context, q client.HistoryQuery, useHTTP
 func (a *actor) httpHistory(ctx context.Context, q client.HistoryQuery) (h client.History, err error) {
 	path, query := lockPath(q.Name)+"/history", url.Values{}
 	if q.Name == "" {
-		path, query = "/v1/history", url.Values{"prefix": {q.Prefix}}
+		path, query = "/v1/history", url.Values{"prefix": {q.Prefix}, "search": {q.Search}}
 	}
 	for key, t := range map[string]time.Time{"since": q.Since, "until": q.Until} {
 		if !t.IsZero() {

@@ -65,6 +65,7 @@ lockd history --prefix jobs/ --since 7d --ended broken`,
 			&cli.StringFlag{Name: "since", Usage: "Omit holds that ended before `TIME`"},
 			&cli.StringFlag{Name: "until", Usage: "Omit holds that started after `TIME`"},
 			&cli.StringFlag{Name: "prefix", Usage: "Show the locks whose names start with `PREFIX`"},
+			&cli.StringFlag{Name: "search", Usage: "Show only locks whose name contains `TEXT`, ignoring case"},
 			&cli.StringSliceFlag{
 				Name: "ended",
 				Usage: "Show only holds that ended for these `REASONS`: " +
@@ -106,13 +107,14 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 
 // hasHistoryFilters reports whether any filter other than --at is set.
 func (c *cmdContext) hasHistoryFilters() bool {
-	filters := []string{"since", "until", "prefix", "ended", "outcome", "latest", "limit"}
+	filters := []string{"since", "until", "prefix", "search", "ended", "outcome", "latest", "limit"}
 	return slices.ContainsFunc(filters, c.Flags.IsSet)
 }
 
 // historyQuery converts the command line to a query.
 func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err error) {
 	q.Prefix = c.Flags.String("prefix")
+	q.Search = c.Flags.String("search")
 	q.Limit = c.Flags.Int("limit")
 	q.Latest = c.Flags.Bool("latest")
 	if !c.Flags.Args().Present() && !c.hasHistoryFilters() && !c.Flags.IsSet("at") {
@@ -134,6 +136,8 @@ func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err err
 	switch {
 	case q.Name != "" && c.Flags.IsSet("prefix"):
 		return q, c.UsageErrorf("NAME and --prefix cannot be combined")
+	case q.Name != "" && c.Flags.IsSet("search"):
+		return q, c.UsageErrorf("NAME and --search cannot be combined")
 	case c.Flags.IsSet("at") && (c.Flags.IsSet("since") || c.Flags.IsSet("until")):
 		return q, c.UsageErrorf("--at cannot be combined with --since or --until")
 	case q.Limit < 1 || q.Limit > client.MaxHistoryLimit:
@@ -217,7 +221,7 @@ func checkHeld(q *client.HistoryQuery, h *client.History, now time.Time) error {
 	case len(q.Outcomes) > 0:
 		return fmt.Errorf("no hold of %s at %s matches --outcome", subject, at)
 	case q.Name == "":
-		return fmt.Errorf("no lock%s was held at %s", describePrefix(q.Prefix), at)
+		return fmt.Errorf("no lock%s was held at %s", describeNameFilters(q), at)
 	}
 	return fmt.Errorf("%s was not held at %s", subject, at)
 }
@@ -267,14 +271,17 @@ func describeLocks(q *client.HistoryQuery) string {
 	if q.Name != "" {
 		return fmt.Sprintf("%q", q.Name)
 	}
-	return "any lock" + describePrefix(q.Prefix)
+	return "any lock" + describeNameFilters(q)
 }
 
-func describePrefix(prefix string) string {
-	if prefix == "" {
-		return ""
+func describeNameFilters(q *client.HistoryQuery) (text string) {
+	if q.Prefix != "" {
+		text = fmt.Sprintf(" with prefix %q", q.Prefix)
 	}
-	return fmt.Sprintf(" with prefix %q", prefix)
+	if q.Search != "" {
+		text += fmt.Sprintf(" whose name contains %q", q.Search)
+	}
+	return text
 }
 
 // describeSummaries returns the number of summarized holds and the period that contains them.

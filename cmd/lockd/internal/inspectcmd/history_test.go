@@ -126,6 +126,17 @@ func TestCheckHeld(t *testing.T) {
 }
 
 // TestHistoryTable checks that the details of a break are shown, are inert, and fit the terminal.
+func TestEmptyHistoryNamesTheSearch(t *testing.T) {
+	at := time.Date(2026, 3, 1, 2, 0, 0, 0, time.UTC)
+	q := client.HistoryQuery{Prefix: "jobs/", Search: "night", Since: at, Until: at}
+	h := client.History{Coverage: []client.Period{{From: at, To: at}}}
+	for _, got := range []string{describeNoMatch(&q), fmt.Sprint(checkHeld(&q, &h, at))} {
+		if want := `lock with prefix "jobs/" whose name contains "night"`; !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
+		}
+	}
+}
+
 func TestHistoryTable(t *testing.T) {
 	const hostile = "a\x1b[2J\nb\u202e"
 	began := time.Date(2026, 3, 1, 23, 0, 0, 0, time.UTC)
@@ -167,6 +178,7 @@ func TestHistoryRejectsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"":                        "missing NAME",
 		"x --prefix y":            "NAME and --prefix cannot be combined",
+		"x --search y":            "NAME and --search cannot be combined",
 		"x --at 02:00 --since 1h": "--at cannot be combined",
 		"--since 1h --until 2h":   "is after --until",
 		"--since 2999-01-01":      "is in the future",

@@ -50,6 +50,7 @@ func (s *Service) addCurrentHolds(ctx context.Context, q *search, reply *wire.Hi
 // scanGrants adds the matching holds under a prefix to newest. It builds no records, because a
 // large table has far more holds than a response.
 func (s *Service) scanGrants(ctx context.Context, q *search, prefix string, newest *newestGrants) {
+	text := strings.ToLower(q.req.Search)
 	for from, more := "", true; more && ctx.Err() == nil; {
 		more = false
 		s.opts.State.View(func(t *locktable.Table) {
@@ -60,6 +61,9 @@ func (s *Service) scanGrants(ctx context.Context, q *search, prefix string, newe
 					return
 				}
 				scanned++
+				if text != "" && !strings.Contains(strings.ToLower(lock.Name()), text) {
+					continue
+				}
 				for h := range lock.ActiveHolds {
 					if q.selectsWork(h.Retained, h.WorkEnd) && s.beganInTime(t, q, h.Since) {
 						newest.add(grant{lock.Name(), h.Token, h.Since})

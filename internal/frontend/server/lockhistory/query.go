@@ -106,7 +106,9 @@ func (q *search) period(from, to time.Time) wire.Period {
 // truncated response was cut off.
 func (q *search) storeQuery() historystore.Query {
 	sq := historystore.Query{Prefix: q.req.Name, Visible: q.maySee, Limit: page.Limit(q.req.Limit) + 1}
-	if !q.req.Prefix {
+	if q.req.Prefix {
+		sq.Search = q.req.Search
+	} else {
 		sq.Visible = func(name string) bool { return name == q.req.Name }
 		sq.Name = q.req.Name
 	}
