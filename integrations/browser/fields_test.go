@@ -134,7 +134,11 @@ func TestClientTextIsInert(t *testing.T) {
 		delete(first(lock["holders"]), "ended")
 		delete(first(lock["holders"]), "retained")
 	})
-	api.edit("/v1/me", func(me object) { me["rules"] = false })
+	api.edit("/v1/me", func(me object) { me["may"] = []object{{"verb": "break", "prefix": text}} })
+	api.edit("/v1/cluster", func(body object) {
+		body["status"] = object{"node": text, "nodes": []object{{"name": text}}}
+		body["gossip"], body["health"] = []any{}, nil
+	})
 	page := openTab(t, api.address, 390)
 	check := func(view string) {
 		t.Helper()
@@ -179,15 +183,21 @@ func TestClientTextIsInert(t *testing.T) {
 	}
 }
 
-// TestHistoryIsNotPolled checks that reloading an unchanged lock does not reload its history.
+// TestHistoryIsNotPolled checks that reloading a lock does not repeat an expensive history query.
 func TestHistoryIsNotPolled(t *testing.T) {
 	t.Parallel()
 	api := startMockAPI(t, "sample")
+	api.edit("/v1/locks/{name}/history", func(history object) {
+		history["silent"] = []any{}
+		time.Sleep(3 * time.Second)
+	})
 	page := openTab(t, api.address, 1280)
+	page.navigate("/lock/a", "a")
+	page.waitForText("#history ~ .empty", "Loading…")
+	page.waitForText("#history", "as of")
 	for i := range 3 {
 		value := fmt.Sprint("reload ", i)
 		api.edit("/v1/locks/{name}", func(lock object) { first(lock["holders"])["value"] = value })
-		page.navigate("/lock/a", "a")
 		page.waitForText("#holders ~ table", value)
 	}
 	if n := api.requestCount("/v1/locks/{name}/history"); n != 1 {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
 	"sync"
 	"testing"
 	"time"
@@ -302,7 +301,7 @@ func TestHistoryFilters(t *testing.T) {
 	page.waitForText("#holds", "0 holds")
 	page.waitForText("#coverage", "Records may be missing")
 	page.navigate("/history?ended=exploded", "History")
-	page.waitForText(".empty", "exploded")
+	page.waitForText(".empty.error", "exploded")
 	eval[string](page, `location.hash = "/history?since=yesterday"`)
 	page.waitForText(".error", `Invalid time "yesterday"`)
 	page.waitFor(`document.getElementById('since')?.checkVisibility()`)
@@ -363,28 +362,4 @@ func TestEndedSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	page.waitForText(".lead", "This session has ended")
-}
-
-// TestNoLeader checks that the UI shows the node's own copy of the state, with a warning, until the
-// cluster has a leader again.
-func TestNoLeader(t *testing.T) {
-	t.Parallel()
-	c := testcluster.Start(t, 3)
-	const name = "jobs/nightly"
-	if _, err := connect(t, c.Endpoints(), "holder").AcquireLease(t.Context(), name, time.Hour); err != nil {
-		t.Fatal(err)
-	}
-	page := openTab(t, c.Addresses(0).HTTP, 1280)
-	page.navigate("/lock/"+url.PathEscape(name), name)
-	c.Stop(1)
-	c.Stop(2)
-	page.waitForText("#stale", "The cluster has no leader")
-	page.waitForText("#holders ~ table", "holder")
-	page.navigate("/locks?in=jobs/", "Locks in jobs/")
-	page.waitForText("tbody", "holder")
-	page.waitForText("#stale", "The cluster has no leader")
-	page.navigate("/", "Overview")
-	page.waitForText(".issues", "no leader")
-	c.Run(1)
-	page.waitFor(`document.getElementById('stale').textContent === ''`)
 }

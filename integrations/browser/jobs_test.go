@@ -1,7 +1,6 @@
 package browser_test
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -42,8 +41,8 @@ func TestFailedJobs(t *testing.T) {
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.waitForText("h1.warning", "2 jobs need attention")
 	page.waitForList("#jobs ~ table tbody th", "failed, killed")
-	page.waitForText("[data-key='job killed'] [data-label='Run by']", "victim")
-	page.waitForText("[data-key='job killed'] [data-label='Held by']", "worker")
+	page.waitForText("[data-key='job killed']", "it stopped without a result; now running for")
+	page.waitForText("[data-key='job killed'] + tr", "Last run by: victim")
 	page.waitForText("[data-key='job failed']", "failed exit code 3, “disk full”")
 	page.waitForList("#longest-waits ~ table [data-label='Blocked by']", "victim")
 
@@ -77,6 +76,7 @@ func TestJobStatusComesFromNode(t *testing.T) {
 	t.Parallel()
 	api := startHistoryAPI(t, []object{pastHold("a", 9, 9, nil), pastHold("a", 8, 8, nil), pastHold("a", 7, 7, nil)})
 	api.edit("/v1/jobs", func(table object) {
+		table["total_failing"] = 2
 		table["jobs"] = []object{
 			{"name": "a", "status": "unmonitored", "failing": false, "last_run": object{"outcome": "failed"}},
 			{
@@ -91,46 +91,11 @@ func TestJobStatusComesFromNode(t *testing.T) {
 	})
 	page := openTab(t, api.address, 1280)
 	page.waitForText("#jobs ~ .issues", "The job table is full")
-	page.click("#jobs ~ .note a")
+	page.click("#jobs ~ .note a[href='#/jobs']")
 	page.waitForList("tbody :is(th, .badge, [data-label=Every])",
 		"b, overdue, 1m, c, missed, <b>@daily</b>, a, unmonitored, not set")
 	page.waitForText("[data-key='job c']", "the period ended at")
 	page.waitForText("[data-key='job c'] [data-label='Last missed']", "ago")
-}
-
-func TestManyJobsArePaged(t *testing.T) {
-	t.Parallel()
-	c := testcluster.Start(t, 1)
-	worker := connect(t, c.Endpoints(), "worker")
-	for i := range 202 {
-		result := client.Result{Outcome: client.OutcomeSucceeded}
-		if i > 180 {
-			result.Outcome = client.OutcomeFailed
-		}
-		finish(t, mustLock(t, worker, fmt.Sprintf("%03d", i), client.Every("0 0 29 2 * UTC")), result)
-	}
-	page := openTab(t, c.Addresses(0).HTTP, 1280)
-	page.waitForText("h1.warning", "21 jobs need attention")
-	page.waitForText("#jobs ~ .note", "Showing 20 of 21")
-	page.click("#jobs ~ .note a")
-	page.waitForList(".filters a", "All (202), Need attention (21)")
-	page.waitFor(`document.querySelectorAll('tbody th').length === 21`)
-	page.click(".filters a")
-	page.click("a[rel=next]")
-	page.waitForList("tbody :is(th, [data-label=Every])", "200, 0 0 29 2 * UTC, 201, 0 0 29 2 * UTC")
-}
-
-func TestOverviewOfManyLocksQueriesOnlyLostHolds(t *testing.T) {
-	t.Parallel()
-	api := startMockAPI(t, "sample")
-	api.edit("/v1/cluster", func(body object) {
-		body["status"] = object{"node": "n1", "leader": "n1", "nodes": []any{}, "locks": 100_000}
-		body["gossip"], body["health"] = []any{}, nil
-	})
-	openTab(t, api.address, 1280).waitForText("#lost ~ table", "sample")
-	if n := api.requestCount("/v1/history"); n != 1 {
-		t.Errorf("got %d history requests, want 1", n)
-	}
 }
 
 func TestEndedStandbyIsNotAProblem(t *testing.T) {

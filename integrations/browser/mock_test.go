@@ -71,6 +71,7 @@ func startMockAPI(t *testing.T, text string) *mockAPI {
 		body["status"] = object{"node": "n1", "leader": "n1", "nodes": []any{}}
 		body["gossip"], body["health"] = []any{}, nil
 	})
+	m.edit("/v1/me", func(me object) { me["rules"], me["no_leader"] = false, false })
 	mux := http.NewServeMux()
 	for pattern, item := range m.spec.Paths {
 		if s := item.Get.Responses["200"].Content["application/json"].Schema; s != nil {

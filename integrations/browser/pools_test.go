@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/chromedp/chromedp/kb"
+
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/test/testcluster"
@@ -95,11 +97,13 @@ func TestItemsOfLargePoolArePaged(t *testing.T) {
 	page.waitForList(".filters a", "everything, held (1), free (9,999), moving (0), overdue (0), delayed (0)")
 	page.waitFor(`document.querySelectorAll('tbody th').length === 200`)
 	page.click("a[rel=next]")
-	page.waitForList("tbody tr:first-child th, .pagination span", "200, Page 2 of 50")
+	page.waitForText(".pagination", "page 2 of 50")
+	page.waitForList("tbody tr:first-child th", "200")
 	page.click(".filters a[href$='state=held']")
 	page.waitForList("tbody th", "9876")
 	eval[string](page, `location.hash = '/pool/large?state=free&page=99'`)
-	page.waitForList("tbody tr:first-child th, .pagination span", "9800, Page 50 of 50")
+	page.waitForText(".pagination", "page 50 of 50")
+	page.waitForList("tbody tr:first-child th", "9800")
 }
 
 func TestPoolsWithProblemsComeFirst(t *testing.T) {
@@ -118,9 +122,15 @@ func TestPoolsWithProblemsComeFirst(t *testing.T) {
 			pool("a", object{"free": 9, "member_count": 0}),
 			pool("b", object{"free": 1, "delayed": 2}),
 			pool("c", object{"moving": 3, "overdue": 1}),
+			pool("d", object{"member_count": 0, "waiting": 5}),
 		}
 	})
 	page := openTab(t, api.address, 1280)
+	page.waitForText("h1", "3 pools need attention")
+	page.waitForList("#pools ~ table tbody th", "b, c, d")
 	page.navigate("/pools", "Pools")
-	page.waitForList("tbody :is(th a, .badge)", "b, 3 unowned, c, 1 overdue, 2 moving, a")
+	page.waitForList("tbody :is(th a, .badge)", "b, 3 unowned, c, 1 overdue, 2 moving, d, 5 waiting, a")
+	page.click("#filter-text")
+	page.press("C" + kb.Enter)
+	page.waitForList("tbody th", "c")
 }

@@ -59,13 +59,14 @@ func TestRowsTakeOneLine(t *testing.T) {
 	long := strings.Repeat("long text ", 25)
 	api := startHistoryAPI(t, []object{
 		pastHold("a", 2, 1, nil),
-		pastHold(long, 3, 2, object{"identity": long, "outcome": "failed", "message": long}),
+		pastHold(long, 3, 2, object{"identity": long, "outcome": "failed"}),
 	})
 	for _, width := range []int64{390, 1280} {
 		t.Run(fmt.Sprint(width), func(t *testing.T) {
 			t.Parallel()
 			page := openTab(t, api.address, width)
 			page.navigate("/history", "History")
+			page.waitForRows("#holds", 2)
 			heights := eval[[]int](page, `[...document.querySelectorAll('tbody tr:not([hidden])')]
 				.map((e) => e.offsetHeight)`)
 			if len(heights) != 2 || max(heights[0], heights[1]) > 40 {

@@ -1,7 +1,6 @@
 package browser_test
 
 import (
-	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -160,17 +159,7 @@ func TestManyLocks(t *testing.T) {
 		lockCount = 2000
 	}
 	c := testcluster.Start(t, 1)
-	holder := connect(t, c.Endpoints(), "holder")
-	const batchSize = 50
-	for n := 0; n < lockCount; n += batchSize {
-		names := make([]string, batchSize)
-		for i := range names {
-			names[i] = fmt.Sprintf("many/%06d", n+i)
-		}
-		if _, err := holder.LockAll(t.Context(), names); err != nil {
-			t.Fatal(err)
-		}
-	}
+	holdMany(t, connect(t, c.Endpoints(), "holder"), lockCount)
 	page := openTab(t, c.Addresses(0).HTTP, 1200)
 	page.navigate("/locks", "Locks")
 	page.waitForText("tbody", "many/")

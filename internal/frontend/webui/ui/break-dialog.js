@@ -36,7 +36,7 @@ function describeChoices(holder) {
 	}
 	return {
 		choices: graceOptions,
-		consequence: 'It will be asked to stop, and loses the lock when it exits or the grace period ends.',
+		consequence: 'It will be asked to stop. The hold ends when it exits, or after the grace period.',
 	};
 }
 

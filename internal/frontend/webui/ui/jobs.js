@@ -25,7 +25,7 @@ import { table } from './table.js';
  * @typedef {import('../types').JobTable} JobTable
  */
 
-const maxOverviewRows = 20;
+const maxOverviewRows = 10;
 const pageSize = 200;
 const reusePerJob = 0.3; // milliseconds
 
@@ -164,7 +164,7 @@ export function renderJobStatus(job) {
 	const cause = describeCause(job);
 	return [
 		h('span', { class: `badge ${severities[job.status] ?? 'neutral'}` }, userText(job.status)),
-		cause && h('small', { class: 'muted' }, ' ', userText(cause)),
+		cause && h('small', {}, ' ', userText(cause)),
 	];
 }
 
@@ -211,7 +211,7 @@ export function renderJobs(jobs, label = 'Jobs') {
 				renderJobStatus(job),
 				run && userText(run.host || run.identity),
 				last?.ended && timeAgo(Date.parse(last.ended)),
-				success ? timeAgo(Date.parse(success)) : missing('never'),
+				success ? timeAgo(Date.parse(success)) : missing('none'),
 				missed && timeAgo(Date.parse(missed)),
 				renderEvery(job),
 			],

@@ -117,7 +117,7 @@ const renderLostHolds = (records) => [
 		? renderHolds(newestFirst(records.holds), true, undefined, visibleRows)
 		: emptyList('expired or broken holds', '', 'None recorded.'),
 	note(
-		`Recorded ${describeAge(records)}. `,
+		`Data ${describeAge(records)}. `,
 		records.truncated ? `There are more than these ${records.holds.length}. ` : describeLimits(records),
 		h('a', { href: historyURL({ ended: lostHoldsQuery.ended }) }, 'View the last 24 hours'),
 	),
@@ -153,5 +153,5 @@ function renderContention(top) {
 	}));
 	if (rows.length === 0) return emptyState(`No requests have had to wait in the last ${period}.`);
 	const limit = rows.length === maxContendedLocks && ` Only the first ${maxContendedLocks} locks are listed.`;
-	return [table('Most contended locks', columns, rows, visibleRows), note(`The figures cover ${period}.`, limit)];
+	return [table('Most contended locks', columns, rows, visibleRows), note(`Data of the last ${period}.`, limit)];
 }

@@ -53,7 +53,8 @@ export function poolView(name, params) {
 			this.minInterval = Math.min(pool.items.length * pausePerItem, maxPause);
 			return [
 				...heading,
-				h('p', { class: 'lead' }, describePool(pool), ' ', renderPoolStatus(pool)),
+				h('p', { class: 'lead' }, describePool(pool)),
+				h('p', {}, 'Status: ', renderPoolStatus(pool)),
 				note(
 					`Shards move to a new member after ${formatDuration(pool.settle_ms)}. The `,
 					h('a', { href: lockURL(name) }, "pool's lock"),

@@ -1,6 +1,6 @@
 // The list of pools.
 
-import { emptyList, poolLink, viewURL, waiterCount } from './components.js';
+import { emptyList, missing, poolLink, viewURL, waiterCount } from './components.js';
 import { readState } from './connection.js';
 import { filterForm, paginateArray } from './controls.js';
 import { minLongQueue } from './diagnosis.js';
@@ -70,7 +70,7 @@ export function renderPoolStatus(pool) {
 		badge(pool.moving - pool.overdue, 'neutral', 'moving'),
 	];
 	if (badges.some(Boolean)) return badges;
-	return pool.member_count > 0 && h('span', { class: 'badge healthy' }, 'all owned');
+	return pool.member_count > 0 ? h('span', { class: 'badge healthy' }, 'all owned') : missing('no members');
 }
 
 /**

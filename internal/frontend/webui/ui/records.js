@@ -34,7 +34,8 @@ export const hasUnknownWaits = ({ holds, summaries }) =>
  * @param {Records} records
  * @returns {import('./dom.js').Child[]}
  */
-export const describeLimits = ({ gaps, silent, outdated }) => [
+export const describeLimits = ({ beforeStart, gaps, silent, outdated }) => [
+	beforeStart && `The history of this period starts at ${formatTime(new Date(beforeStart.to), true)}. `,
 	gaps.length > 0 && `Records may be missing for ${listIntervals(gaps)}. `,
 	silent.length > 0 && h('span', { class: 'error' }, 'No response from ', userText(silent.join(', ')), '. '),
 	outdated && h('span', {}, 'No durable history is kept on ', userText(outdated.join(', ')), '. '),
@@ -49,13 +50,12 @@ export const describeAge = ({ loadedAt }) => `as of ${formatTime(loadedAt, true)
  * @param {Records} records
  */
 export function renderCoverage(records) {
-	const { coverage, beforeStart, later_gaps: laterGaps } = records;
+	const { coverage, later_gaps: laterGaps } = records;
 	const isSummarized = records.summaries.length > 0 || Boolean(records.wait_summaries?.length);
 	const claim = isSummarized || hasUnknownWaits(records) ? 'Recorded' : 'Complete';
 	return h(
 		'p',
 		{ id: 'coverage', class: 'note' },
-		beforeStart && `The history of this period starts at ${formatTime(new Date(beforeStart.to), true)}. `,
 		coverage.length > 0 && `${claim} for ${listIntervals(coverage.map(toInterval))}. `,
 		isSummarized && 'Some short holds or failed waits are only counted in summaries. ',
 		hasUnknownWaits(records) && 'Some waits are unknown. ',

@@ -14,7 +14,7 @@ import { table } from './table.js';
  */
 
 const pageSize = 1000;
-const maxExpandedHosts = 5; // with more hosts than this, all groups start collapsed
+const maxExpandedHosts = 5; // with more hosts than this, healthy groups start collapsed
 // The locks of each session take a request, so they are loaded for at most this many sessions.
 const maxInspectedSessions = 50;
 const maxListedLocks = 3; // per session
@@ -108,7 +108,8 @@ function renderHost(host, sessions, details, expanded) {
 		{ title: 'PID', numeric: true, wideOnly: true },
 		{ title: 'TTL', numeric: true, wideOnly: true },
 	];
-	const rows = sessions.map((s) => {
+	const failingFirst = sessions.toSorted((a, b) => +isFailing(b.liveness) - +isFailing(a.liveness));
+	const rows = failingFirst.map((s) => {
 		const locks = details.get(s.id);
 		return {
 			key: s.id,
@@ -126,7 +127,7 @@ function renderHost(host, sessions, details, expanded) {
 	const failing = countFailing(sessions);
 	return h(
 		'details',
-		{ class: 'host', 'data-key': host, open: expanded },
+		{ class: 'host', 'data-key': host, open: expanded || failing > 0 },
 		h(
 			'summary',
 			{},

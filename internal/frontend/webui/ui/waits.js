@@ -56,7 +56,7 @@ export function renderLongestWaits(records) {
 	return [
 		rows.length > 0 ? table('Longest waits', columns, rows, visibleRows) : emptyList('waits', '', emptyText),
 		note(
-			`Recorded ${describeAge(records)}. `,
+			`Data ${describeAge(records)}. `,
 			describeLimits(records),
 			hasUnknownWaits(records) && 'Some waits are unknown. ',
 			records.cutoff && h('a', { href: historyURL({ until: records.cutoff }) }, 'Older records'),
