@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/security"
-	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
 	client "github.com/lockd/lockd/client/go"
@@ -50,10 +48,8 @@ func (s proxySetup) open(t *testing.T) (*tab, *testcluster.Cluster) {
 	})
 	p.Start(strings.ReplaceAll(p.Server(s.useTLS, s.server), "NODE", c.Addresses(0).HTTP))
 	page := newTab(t, address)
-	_, err := chromedp.Call(page.ctx, security.SetIgnoreCertificateErrors,
-		security.SetIgnoreCertificateErrorsParams{Ignore: true})
-	check.OK(t, err)
-	page.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate(base))
+	page.resize(1200)
+	page.open(base)
 	return page, c
 }
 
@@ -107,7 +103,7 @@ func TestBreakBehindTLSProxyThatRemovesPath(t *testing.T) {
 	page.waitForText("#history ~ table", "job")
 
 	// The credential must not be sent to another cluster under the same origin.
-	page.do(chromedp.Navigate(eval[string](page, `location.origin`) + "/other/"))
+	page.open(eval[string](page, `location.origin`) + "/other/")
 	page.waitForText("h1", "Sign in")
 }
 
@@ -137,8 +133,7 @@ func TestOtherSiteCannotAcquire(t *testing.T) {
 	}))
 	defer site.Close()
 	page := newTab(t, target, strings.TrimPrefix(site.URL, "http://"))
-	page.do(chromedp.Navigate(site.URL))
+	page.open(site.URL)
 	page.click("button")
-	page.do(chromedp.WaitReady(chromedp.CSS("pre")))
 	page.waitForText("pre", "cross-origin requests are not allowed")
 }

@@ -2,20 +2,17 @@ package browser_test
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/input"
-	"github.com/chromedp/cdproto/log"
-	"github.com/chromedp/cdproto/network"
-	"github.com/chromedp/cdproto/runtime"
-	"github.com/chromedp/chromedp"
+	"github.com/lockd/lockd/integrations/internal/check"
 )
 
 // Timeouts for a whole test and for a single wait.
@@ -24,54 +21,55 @@ const (
 	waitTimeout = 30 * time.Second
 )
 
+// viewportHeight is the height of a page in pixels.
+const viewportHeight = 900
+
 // tab is a browser tab that shows a node's web UI. It fails the test on a script exception, a
 // console error such as a Content Security Policy violation, or a request to another host.
 type tab struct {
-	t   *testing.T
-	ctx context.Context
+	t         *testing.T
+	addresses []string // that the page may contact
+	driver    driver
 }
 
-// newTabContext opens a tab with its own profile in the shared browser. It is nil if Chromium is
-// not installed.
-var newTabContext func() (context.Context, context.CancelFunc)
+// driver contains the browser-specific operations of a tab. It accepts any TLS certificate.
+type driver interface {
+	inputDriver
+	open(url string) error
+	resize(width int64) error
+	// evaluate returns the value of a JavaScript expression as JSON, or nil for undefined. It awaits
+	// a promise. If the expression throws an exception, the error wraps errScript.
+	evaluate(expression string, timeout time.Duration) ([]byte, error)
+}
+
+// inputDriver simulates the mouse and the keyboard, as described for the methods of tab.
+type inputDriver interface {
+	click(selector string) error
+	press(keys string) error
+	pressShortcut(key string) error
+}
+
+var errScript = errors.New("script exception")
+
+// newDriver opens an empty tab in the browser that LOCKD_BROWSER selects, and closes it when the
+// test ends. The driver reports console errors and requests to page.
+var newDriver func(page *tab) driver
 
 func TestMain(m *testing.M) {
-	if path := findChromium(); path != "" {
-		tempDir, err := os.MkdirTemp("", "browser") // Chromium leaves temporary files behind
-		if err != nil {
-			panic(err)
-		}
-		defer func() { _ = os.RemoveAll(tempDir) }()
-		options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
-			chromedp.Env("TMPDIR="+tempDir), chromedp.Flag("disable-quic", true),
-			chromedp.Flag("host-resolver-rules", "MAP "+proxyHost+" 127.0.0.1"), chromedp.Flag("no-proxy-server", true),
-			chromedp.Flag("disable-component-update", true), chromedp.WSURLReadTimeout(testTimeout))
-		if os.Geteuid() == 0 {
-			// Chromium's sandbox does not work as root.
-			options = append(options, chromedp.NoSandbox)
-		}
-		allocator, cancel := chromedp.NewExecAllocator(context.Background(), options...)
-		defer cancel()
-		browserCtx, cancel := chromedp.NewContext(allocator)
-		defer cancel()
-		if err := chromedp.Do(browserCtx); err != nil {
-			panic(fmt.Sprintf("start %s: %v", path, err))
-		}
-		newTabContext = func() (context.Context, context.CancelFunc) {
-			return chromedp.NewContext(browserCtx, chromedp.WithNewBrowserContext())
-		}
+	switch name := os.Getenv("LOCKD_BROWSER"); name {
+	case "", "chromium":
+		stop := startChromium()
+		defer stop()
+		newDriver = newChromiumDriver
+	case "firefox":
+		pool := newFirefoxPool()
+		defer pool.close()
+		newDriver = pool.newDriver
+	default:
+		fmt.Fprintf(os.Stderr, "invalid LOCKD_BROWSER=%q: use chromium or firefox\n", name)
+		os.Exit(2)
 	}
 	m.Run()
-}
-
-// findChromium returns the path of the browser, or "" if it is not installed.
-func findChromium() string {
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path
-		}
-	}
-	return ""
 }
 
 // openTab opens the web UI of the node at address in a new profile. The viewport width is in
@@ -79,110 +77,106 @@ func findChromium() string {
 func openTab(t *testing.T, address string, width int64) *tab {
 	t.Helper()
 	page := newTab(t, address)
-	page.do(chromedp.EmulateViewport(width, 900), chromedp.Navigate("http://"+address+"/"))
+	page.resize(width)
+	page.open("http://" + address + "/")
 	return page
 }
 
 // newTab opens an empty tab in a new profile. It may contact only the given addresses.
 func newTab(t *testing.T, addresses ...string) *tab {
 	t.Helper()
-	if newTabContext == nil {
-		t.Skip("Chromium is not on the PATH; on Debian, install the chromium package")
-	}
-	ctx, cancel := newTabContext()
-	t.Cleanup(cancel)
-	ctx, cancel = context.WithTimeout(ctx, testTimeout)
-	t.Cleanup(cancel)
-	page := &tab{t, ctx}
-	if err := chromedp.Listen(ctx, func(e any) { page.checkEvent(e, addresses) }); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := chromedp.Cancel(ctx); err != nil {
-			t.Errorf("close tab: %v", err)
-		}
-	})
-	if _, err := chromedp.Call(ctx, network.Enable, network.EnableParams{}); err != nil {
-		t.Fatal(err)
-	}
+	page := &tab{t: t, addresses: addresses}
+	page.driver = newDriver(page)
 	return page
 }
 
-func (page *tab) checkEvent(event any, addresses []string) {
-	switch e := event.(type) {
-	case *runtime.EventExceptionThrown:
-		page.t.Errorf("uncaught exception: %v", e.ExceptionDetails)
-	case *log.EventEntryAdded:
-		// Network errors are ignored, because they include expected HTTP error responses.
-		if e.Entry.Level == log.EntryLevelError && e.Entry.Source != log.EntrySourceNetwork {
-			page.t.Errorf("console error: %s", e.Entry.Text)
-		}
-	case *network.EventRequestWillBeSent:
-		target, err := url.Parse(e.Request.URL)
-		if err != nil || !slices.Contains(addresses, target.Host) && target.Scheme != "data" {
-			page.t.Errorf("unexpected external request: %s", e.Request.URL)
-		}
+// checkRequest fails the test if the page may not request rawURL.
+func (page *tab) checkRequest(rawURL string) {
+	if strings.HasPrefix(rawURL, "data:") {
+		return
+	}
+	target, err := url.Parse(rawURL)
+	if err != nil || !slices.Contains(page.addresses, target.Host) {
+		page.t.Errorf("unexpected external request: %s", rawURL)
 	}
 }
 
-func (page *tab) do(steps ...chromedp.Action[chromedp.Void]) {
+// open loads a new document and waits for its load event. The URL must differ from the current one
+// in more than its fragment, because a browser otherwise keeps the document.
+func (page *tab) open(url string) {
 	page.t.Helper()
-	if err := chromedp.Do(page.ctx, steps...); err != nil {
-		page.t.Fatal(err)
-	}
+	check.OK(page.t, page.driver.open(url))
 }
 
+// resize sets the viewport width in pixels.
+func (page *tab) resize(width int64) {
+	page.t.Helper()
+	check.OK(page.t, page.driver.resize(width))
+}
+
+// click waits until the first element that matches selector is visible, and clicks it.
 func (page *tab) click(selector string) {
 	page.t.Helper()
-	page.do(chromedp.Click(chromedp.CSS(selector)))
-}
-
-// press types text, which may include the keys of package kb.
-func (page *tab) press(keys string) {
-	page.t.Helper()
-	page.do(chromedp.KeyEvent(keys))
-}
-
-// pressShortcut presses a key that the page handles as a shortcut. Unlike chromedp.KeyEvent, it
-// does not also type the character.
-func (page *tab) pressShortcut(key string) {
-	page.t.Helper()
-	for _, kind := range []input.DispatchKeyEventType{
-		input.DispatchKeyEventTypeKeyDown, input.DispatchKeyEventTypeKeyUp,
-	} {
-		_, err := chromedp.Call(page.ctx, input.DispatchKeyEvent,
-			input.DispatchKeyEventParams{Type: kind, Key: key, Text: key})
-		if err != nil {
-			page.t.Fatal(err)
-		}
+	if err := page.driver.click(selector); err != nil {
+		page.t.Fatalf("click %s: %v", selector, err)
 	}
 }
 
-// eval evaluates a JavaScript expression and returns its value.
+// press types text, which may include the keys of package kb that firefoxKeys lists.
+func (page *tab) press(keys string) {
+	page.t.Helper()
+	check.OK(page.t, page.driver.press(keys))
+}
+
+// pressShortcut presses a key that the page handles as a shortcut. Unlike press, it does not type
+// the character if the page prevents the default action.
+func (page *tab) pressShortcut(key string) {
+	page.t.Helper()
+	check.OK(page.t, page.driver.pressShortcut(key))
+}
+
+// eval evaluates a JavaScript expression and returns its value, or the result of a promise. It fails
+// the test if the value is null or undefined.
 func eval[T any](page *tab, expression string) T {
 	page.t.Helper()
-	value, err := chromedp.Run(page.ctx, chromedp.Evaluate[T](expression))
+	data, err := page.driver.evaluate(expression, waitTimeout)
 	if err != nil {
 		page.t.Fatalf("%s: %v", expression, err)
 	}
-	return value
+	var value *T
+	if data != nil {
+		err = json.Unmarshal(data, &value)
+	}
+	if err != nil {
+		page.t.Fatalf("%s: %v", expression, err)
+	}
+	if value == nil {
+		page.t.Fatalf("%s: the value is null or undefined", expression)
+	}
+	return *value
 }
 
 // waitFor blocks until a JavaScript condition is true. It reevaluates the condition after each DOM
-// change.
+// change, and in each new document.
 func (page *tab) waitFor(condition string) {
 	page.t.Helper()
-	ctx, cancel := context.WithTimeout(page.ctx, waitTimeout)
-	defer cancel()
-	_, err := chromedp.Run(ctx, chromedp.Evaluate[bool](fmt.Sprintf(`new Promise((done) => {
+	script := fmt.Sprintf(`new Promise((done) => {
 		const check = () => { if (%s) { observer.disconnect(); done(true); } };
 		const observer = new MutationObserver(check);
 		observer.observe(document, { subtree: true, childList: true, characterData: true, attributes: true });
 		check();
-	})`, condition), chromedp.EvalAwaitPromise))
-	if err != nil {
-		page.t.Fatalf("%v: condition %s never became true; page content:\n%s", err, condition,
-			eval[string](page, `document.body.innerText`))
+	})`, condition)
+	const maxAttempts = 5 // each page load aborts the script
+	deadline := time.Now().Add(waitTimeout)
+	for attempt := 1; ; attempt++ {
+		_, err := page.driver.evaluate(script, time.Until(deadline))
+		if err == nil {
+			return
+		}
+		if errors.Is(err, errScript) || errors.Is(err, context.DeadlineExceeded) || attempt == maxAttempts {
+			page.t.Fatalf("%v: condition %s never became true; page content:\n%s", err, condition,
+				eval[string](page, `document.body.innerText`))
+		}
 	}
 }
 
@@ -200,11 +194,13 @@ func (page *tab) waitForList(selector, want string) {
 		selector, jsString(want)))
 }
 
-// navigate changes the route and waits until the document has the given title.
+// navigate changes the route, and waits until the document has the given title and the view has
+// loaded.
 func (page *tab) navigate(route, title string) {
 	page.t.Helper()
 	eval[string](page, `location.hash = `+jsString(route))
-	page.waitFor(`document.title === ` + jsString(title+" · lockd"))
+	page.waitFor(`document.title === ` + jsString(title+" · lockd") +
+		` && document.querySelector('main:not([aria-busy])')`)
 }
 
 // jsString returns a JavaScript expression that evaluates to text.
