@@ -193,7 +193,12 @@ suite_gevent() { # the Python client: the shared scenarios under gevent, and eve
 }
 
 suite_browser() { # the web UI in Chromium
-	"$go" test -C integrations -count=1 -parallel=4 ./browser/
+	LOCKD_BROWSER=chromium "$go" test -C integrations -count=1 -parallel=4 ./browser/
+}
+
+suite_firefox() { # the web UI in Firefox: ONLY=REGEXP
+	cd integrations
+	LOCKD_BROWSER=firefox run_tests "${ONLY:-.}" -parallel=2 ./browser/
 }
 
 suite_install() { # build a release, install it and the clients by every method, and use each: SHORT=1; needs root
