@@ -169,6 +169,9 @@ type Waiter struct {
 	Priority int
 	Count    int // slots requested
 
+	// Standby reports that the request is for a run of a job that another run's success would skip.
+	Standby bool
+
 	SessionIndex uint64 // log index at which the session was opened
 	Seq          uint64 // sequence number of the request within its session
 
@@ -345,6 +348,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Metadata:     w.Metadata,
 			Priority:     int(w.Priority),
 			Count:        int(w.SlotCount),
+			Standby:      w.Standby,
 			SessionIndex: w.Session.Index,
 			Seq:          w.Seq,
 			Origin:       d.origin(w.Account),

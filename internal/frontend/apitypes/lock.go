@@ -88,7 +88,8 @@ type Waiter struct {
 	Origin
 	Liveness  Liveness `json:"liveness"`
 	Priority  int      `json:"priority"`
-	SlotCount int      `json:"slot_count"` // 1 for a read-write lock
+	SlotCount int      `json:"slot_count"`        // 1 for a read-write lock
+	Standby   bool     `json:"standby,omitempty"` // see [client.Waiter]
 }
 
 // Value is the value attached to a hold or wait. Text is set if the value is valid UTF-8, and
@@ -158,6 +159,7 @@ func NewLock(info client.LockInfo) Lock {
 			Liveness:   NewLiveness(w.Liveness),
 			Priority:   w.Priority,
 			SlotCount:  w.Count,
+			Standby:    w.Standby,
 		})
 	}
 	return lock

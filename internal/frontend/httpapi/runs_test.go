@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,6 +59,25 @@ func TestPeriodSucceedsOnce(t *testing.T) {
 		n.run(daily+`,"wait":"1m",`+idField, "409 skipped 0")
 		n.doJSON("POST", "/v1/jobs:forget", `{"name":"a"}`, nil)
 		n.run(daily, "")
+	})
+}
+
+func TestLockMarksStandbys(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t)
+		n.run(daily, "")
+		var waiters sync.WaitGroup
+		defer waiters.Wait()
+		for _, body := range []string{"{" + daily + `,"wait":"5s"}`, `{"wait":"5s"}`} {
+			waiters.Go(func() { n.doJSON("POST", "/v1/locks/a", body, nil) })
+			time.Sleep(time.Second)
+		}
+		var lock apitypes.Lock
+		n.doJSON("GET", "/v1/locks/a", "", &lock)
+		if w := lock.Waiters; len(w) != 2 || !w[0].Standby || w[1].Standby {
+			t.Errorf("got the waiters %+v, want a standby and an ordinary waiter", w)
+		}
 	})
 }
 

@@ -178,6 +178,8 @@ type Waiter struct {
 	// Account is the authenticated identity of the waiter. It is empty without access rules.
 	Account  string   `wire:"64" optional:"true"`
 	Liveness Liveness `optional:"true"` // set if the request specified with_liveness
+	// Standby is true if the request is for a run of a job that another run's success would skip.
+	Standby bool `optional:"true"`
 }
 
 // Lock describes a lock in a query response.

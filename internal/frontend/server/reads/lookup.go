@@ -127,7 +127,7 @@ func toWireWaiter(w locktable.Waiter) wire.Waiter {
 	return wire.Waiter{
 		Session: w.Session.PublicRef(), Seq: w.Seq, Owner: w.Owner, Mode: w.Mode, QueuedAt: w.Since, Deadline: w.Until,
 		Names: w.Names, Value: w.Value, Metadata: w.Metadata, Priority: w.Priority, SlotCount: uint32(w.Count),
-		Account: w.Account,
+		Account: w.Account, Standby: w.Standby,
 	}
 }
 
