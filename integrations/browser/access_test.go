@@ -47,7 +47,7 @@ func TestSignIn(t *testing.T) {
 	page.waitForText("form .error", "credential")
 	page.waitFor(`document.activeElement.id === 'credential' && document.activeElement.value === ''`)
 	page.press("on call" + kb.Enter)
-	page.waitForText("h1", "Cluster is healthy")
+	page.waitForText("h1", "Cluster has a leader")
 	page.waitForText("#user", "Signed in as oncall")
 	page.waitForText("p.lead", "Node health requires the admin permission.")
 	page.waitForText("section[aria-labelledby=nodes] tbody", "leader")

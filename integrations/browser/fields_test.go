@@ -134,9 +134,9 @@ func TestClientTextIsInert(t *testing.T) {
 		delete(first(lock["holders"]), "ended")
 		delete(first(lock["holders"]), "retained")
 	})
-	api.edit("/v1/me", func(me object) { me["may"] = []object{{"verb": "break", "prefix": text}} })
+	api.edit("/v1/me", func(me object) { me["may"] = []object{{"verb": "break", "prefix": text}} }) // and no leader
 	api.edit("/v1/cluster", func(body object) {
-		body["status"] = object{"node": text, "nodes": []object{{"name": text}}}
+		body["status"] = object{"node": text, "nodes": []object{{"name": text}}, "locks": 1}
 		body["gossip"], body["health"] = []any{}, nil
 	})
 	page := openTab(t, api.address, 390)

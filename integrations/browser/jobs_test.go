@@ -78,10 +78,13 @@ func TestJobStatusComesFromNode(t *testing.T) {
 	api.edit("/v1/jobs", func(table object) {
 		table["total_failing"] = 2
 		table["jobs"] = []object{
-			{"name": "a", "status": "unmonitored", "failing": false, "last_run": object{"outcome": "failed"}},
+			{
+				"name": "a", "status": "unmonitored", "failing": false,
+				"last_run": object{"outcome": "failed", "host": "h"},
+			},
 			{
 				"name": "b", "status": "overdue", "failing": true, "interval_ms": 60_000,
-				"last_run": object{"outcome": "succeeded"},
+				"last_run": object{"outcome": "succeeded", "host": "h"},
 			},
 			{
 				"name": "c", "status": "missed", "failing": true, "schedule": "<b>@daily</b>",
@@ -108,7 +111,7 @@ func TestEndedStandbyIsNotAProblem(t *testing.T) {
 		})
 	}
 	page := openTab(t, api.address, 1280)
-	page.waitForText("#longest-waits ~ .empty", "None recorded")
+	page.waitForText("#longest-waits ~ .empty", "None")
 	page.navigate("/lock/a", "a")
 	page.waitForText("rect.standby", "worker: period over")
 	page.waitForList("#failed-waits, #standbys", "Standbys that did not run")

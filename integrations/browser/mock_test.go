@@ -68,7 +68,7 @@ func startMockAPI(t *testing.T, text string) *mockAPI {
 		t.Fatal(err)
 	}
 	m.edit("/v1/cluster", func(body object) {
-		body["status"] = object{"node": "n1", "leader": "n1", "nodes": []any{}}
+		body["status"] = object{"node": "n1", "leader": "n1", "nodes": []any{}, "locks": 1}
 		body["gossip"], body["health"] = []any{}, nil
 	})
 	m.edit("/v1/me", func(me object) { me["rules"], me["no_leader"] = false, false })
@@ -156,6 +156,7 @@ func startHistoryAPI(t *testing.T, holds []object, summaries ...object) *mockAPI
 		clear(page)
 		page["locks"] = []any{}
 	})
+	m.edit("/v1/jobs", func(table object) { table["jobs"] = []any{} })
 	m.edit("/v1/top", func(top object) { top["locks"] = []any{} })
 	m.edit("/v1/locks/{name}", func(lock object) {
 		maps.Copy(lock, object{"name": "a", "held": 0, "waiting": 0, "holders": []any{}, "waiters": []any{}})

@@ -57,7 +57,7 @@ func (page *tab) signIn() {
 	page.t.Helper()
 	page.waitForText("h1", "Sign in")
 	page.press("oncall" + kb.Enter)
-	page.waitForText("h1", "Cluster is healthy")
+	page.waitForText("h1", "Cluster has a leader")
 }
 
 // breakLease opens the page of a free lock, waits for a new holder, and submits the break dialog.

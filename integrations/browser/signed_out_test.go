@@ -24,7 +24,7 @@ const nonLatinCredential = "ключ"
 func startWithPublicLocks(t *testing.T) (*testcluster.Cluster, []uiPage) {
 	t.Helper()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
-	text := fmt.Sprintf("identities: { ops: { credentials: ['%v'], may: [{ hold: '' }, { admin: true }] } }\n"+
+	text := fmt.Sprintf("identities: { ops: { credentials: ['%v'], may: [{ hold: '', break: '' }] } }\n"+
 		"anonymous: { may: [{ see: public/ }] }\n", access.HashOf([]byte(nonLatinCredential)))
 	check.OK(t, os.WriteFile(rules, []byte(text), 0o600))
 	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.AccessFile = rules })

@@ -48,6 +48,7 @@ func TestTimelineFitsActivity(t *testing.T) {
 	t.Parallel()
 	api := startMockAPI(t, "sample")
 	began := time.Now().Add(-3 * time.Hour).Truncate(time.Hour).Add(10 * time.Second).UnixMilli()
+	api.edit("/v1/jobs", func(table object) { table["jobs"] = []any{} })
 	api.edit("/v1/locks/{name}", func(lock object) { lock["holders"], lock["waiters"] = []any{}, []any{} })
 	api.edit("/v1/locks/{name}/history", func(history object) {
 		history["failed_waits"], history["summaries"], history["wait_summaries"] = []any{}, []any{}, []any{}

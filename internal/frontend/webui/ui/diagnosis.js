@@ -197,7 +197,7 @@ function diagnoseSelfWait({ slots, holders, waiters }, { session, mode, liveness
 }
 
 /** @param {import('../types').Waiter} waiter */
-export const isStandby = (waiter) => Boolean(waiter.candidate || waiter.standby);
+const isStandby = (waiter) => Boolean(waiter.candidate || waiter.standby);
 
 /**
  * Returns the number of waiters that are standbys of a job or of a healthy election. A list of locks

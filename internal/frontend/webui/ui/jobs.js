@@ -104,7 +104,8 @@ export function jobsView(params) {
 			const page = await loadJobs({ ...query, after: after || undefined }, signal);
 			const list = paginateAfter(renderList(page), after, page.next, (cursor) => urlWith({ after: cursor }));
 			// The pages are in the order of names, so the first one could hide every failing job.
-			const hidesFailing = !failing && !after && page.total_failing > page.jobs.filter((job) => job.failing).length;
+			const listedFailing = page.jobs.filter((job) => job.failing).length;
+			const hidesFailing = !failing && !after && page.total_failing > listedFailing;
 			const summary = hidesFailing && renderFirstFailing(await loadFailing(signal), urlWith({ failing: 'true' }));
 			return [
 				h('h1', { tabindex: -1 }, 'Jobs'),
@@ -140,7 +141,7 @@ export const renderFailingJobs = (page) => [
 const renderFirstFailing = (page, href) => [
 	page.jobs.length > 0 ? renderJobs(page.jobs, 'Jobs that need attention') : renderEmpty(page),
 	page.next &&
-		note(`Showing ${page.jobs.length} of ${formatNumber(page.total_failing)}. `, h('a', { href }, 'View all of them')),
+		note(`Showing ${page.jobs.length} of ${formatNumber(page.total_failing)}. `, h('a', { href }, 'View all')),
 ];
 
 /** @param {JobTable} page */
@@ -182,8 +183,9 @@ function describeCause({ status, failing, due, missed, running, last_run: last }
 
 /** @param {import('../types').JobRun} run */
 function describeFailure({ outcome, exit_code: code, message }) {
-	const reported = [code !== undefined && `exit code ${code}`, message && `“${message}”`].filter(Boolean).join(', ');
-	return reported || (outcome === 'interrupted' ? 'it stopped without a result' : 'no reason was reported');
+	const reported = [code !== undefined && `exit code ${code}`, message && `“${message}”`].filter(Boolean);
+	if (reported.length > 0) return reported.join(', ');
+	return outcome === 'interrupted' ? 'it stopped without a result' : 'no reason was reported';
 }
 
 /**

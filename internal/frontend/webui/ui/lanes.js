@@ -66,7 +66,7 @@ export function collectRuns(records, lock) {
 		}),
 		...lock.waiters.map((waiter) => {
 			const wait = { name: lock.name, mode: waiter.mode, from: now - waiter.waited_ms, to: now };
-			return run(waiter, waitBar(waiter, wait, 'wait', 'still waiting'));
+			return run(waiter, waitBar(waiter, wait, waiter.standby ? 'standby' : 'wait', 'still waiting'));
 		}),
 		...records.summaries.map((summary) => {
 			const waited = summary.waited_ms ? `, waited ${formatDuration(summary.waited_ms)} in total` : '';

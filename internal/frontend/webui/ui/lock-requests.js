@@ -4,7 +4,7 @@ import { canBreak } from './access.js';
 import { showBreakDialog } from './break-dialog.js';
 import { clientLabel, describeContact, detail, leaseNoun, livenessBadge, originDetails } from './client.js';
 import { duration, lockLinks, missing, renderOmitted, section } from './components.js';
-import { countStandbys, describePendingBreak, isStandby } from './diagnosis.js';
+import { countStandbys, describePendingBreak } from './diagnosis.js';
 import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, pluralize } from './format.js';
 import { renderFinished } from './outcome.js';
@@ -121,7 +121,7 @@ export function renderQueue(lock) {
 			i + 1,
 			waiter.priority ?? 0,
 			livenessBadge(waiter.liveness),
-			[userText(waiter.mode), isStandby(waiter) && missing(' standby')],
+			[userText(waiter.mode), waiter.candidate && missing(' standby'), waiter.standby && missing(' job standby')],
 			elapsedTime(waiter.waited_ms),
 			waiter.left_ms ? ['in ', duration(waiter.left_ms)] : missing('none'),
 			renderOtherNames(waiter, lock),

@@ -225,6 +225,7 @@ function renderWaitEstimate(lock) {
 function renderHistory(records, lock, period, isAutomatic, isOverdue) {
 	const holds = newestFirst(records.holds.filter((hold) => !isRunning(hold)));
 	const findBlockers = blockerFinder(records);
+	const emptyText = records.summaries.length ? onlySummarized : 'No completed holds were recorded in this period.';
 	/** @param {string} outcome */
 	const urlFor = (outcome) => historyURL({ lock: lock.name, outcome, ...period });
 	/** @type {(label: string, outcome: string) => Element} */
@@ -239,7 +240,7 @@ function renderHistory(records, lock, period, isAutomatic, isOverdue) {
 			),
 		holds.length > 0
 			? renderHolds(holds.slice(0, maxHistoryRows), false, findBlockers)
-			: emptyState(records.summaries.length > 0 ? onlySummarized : 'No completed holds were recorded in this period.'),
+			: emptyState(emptyText),
 		holds.length > maxHistoryRows &&
 			note(
 				`Showing the newest ${maxHistoryRows}. View `,

@@ -118,7 +118,8 @@ const renderLostHolds = (records) => [
 		: emptyList('expired or broken holds', '', 'None recorded.'),
 	note(
 		`Data ${describeAge(records)}. `,
-		records.truncated ? `There are more than these ${records.holds.length}. ` : describeLimits(records),
+		records.truncated && `Only the newest ${records.holds.length} are listed. `,
+		describeLimits(records),
 		h('a', { href: historyURL({ ended: lostHoldsQuery.ended }) }, 'View the last 24 hours'),
 	),
 ];

@@ -72,7 +72,9 @@ export function showContent(title, children, isUpdate = false) {
 	if (isUpdate) {
 		patchChildren(main, [...content.children]);
 		// A row that moves within its table loses the focus.
-		if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
+		if (focused instanceof HTMLElement && focused !== document.activeElement) {
+			focused.focus({ preventScroll: true });
+		}
 	} else {
 		setBanner('scope', []);
 		main.replaceChildren(...content.children);
