@@ -67,7 +67,7 @@ func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 			l.holds.add(e)
 			if entry := l.waits.get(e.Name); entry != nil {
 				entry.value.advance(clock)
-				entry.value.addHold(e.Since, e.At)
+				entry.value.addHold(l.observed(e.Since), e.At)
 			}
 		case locktable.HoldStarted:
 			if l.contended(e) {
@@ -126,7 +126,7 @@ func (l *Log) backfill(stats *lockStats, name string) {
 	var holds iter.Seq[*Hold]
 	holds, stats.completeSince = l.holds.list(name)
 	for h := range holds {
-		stats.addHold(h.Since, h.EndedAt)
+		stats.addHold(l.observed(h.Since), h.EndedAt)
 		stats.addGrant(h.Since)
 	}
 }

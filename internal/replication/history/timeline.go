@@ -136,7 +136,7 @@ func (l *Log) Timeline(
 	}
 	ring.advance(clock)
 	for _, from := range holdStarts {
-		ring.addHold(from, clock)
+		ring.addHold(l.observed(from), clock)
 	}
 	timeline = make([]Minute, min(l.minutesAgo(now, clock, since)+1, maxMinutes))
 	for at := clock; at >= max(since.Truncate(time.Minute), oldestMinute(clock)); at -= time.Minute {
@@ -146,6 +146,10 @@ func (l *Log) Timeline(
 	}
 	return timeline, clock - max(clock.Truncate(time.Minute), l.startTime)
 }
+
+// observed returns the time from which a hold counts in the statistics. They do not cover the time
+// before the history started, so an earlier part of the hold would inflate the averages.
+func (l *Log) observed(since time.Duration) time.Duration { return max(since, l.startTime) }
 
 // minutesAgo returns the number of minutes between a cluster time and now, including those during
 // which cluster time was paused.

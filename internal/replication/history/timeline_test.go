@@ -129,3 +129,22 @@ func TestTimeline(t *testing.T) {
 		})
 	}
 }
+
+// TestTimelineOmitsTimeBeforeStart checks that an exclusive lock does not appear to have more than
+// one holder after a restart.
+func TestTimelineOmitsTimeBeforeStart(t *testing.T) {
+	tn := &testNode{model: *newModel()}
+	heldSince := tn.clock
+	tn.clock += 20 * time.Second
+	tn.apply()
+	tn.apply(locktable.Event{Kind: locktable.WaitStarted, Name: "contended"})
+	tn.clock += 10 * time.Second
+	tn.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "contended", Since: heldSince},
+		locktable.Event{Kind: locktable.HoldEnded, Name: "ended", Since: heldSince})
+	for name, holders := range map[string][]time.Duration{"contended": nil, "ended": nil, "current": {heldSince}} {
+		minutes, elapsed := tn.log.Timeline(tn.now(), name, holders)
+		if len(minutes) != 1 || minutes[0].Held != elapsed || elapsed != 10*time.Second {
+			t.Errorf("%s: got %+v for %v, want it held for all of 10s", name, minutes, elapsed)
+		}
+	}
+}
