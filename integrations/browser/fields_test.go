@@ -188,20 +188,22 @@ func TestHistoryIsNotPolled(t *testing.T) {
 	t.Parallel()
 	api := startMockAPI(t, "sample")
 	api.edit("/v1/locks/{name}/history", func(history object) {
-		history["silent"] = []any{}
+		history["silent"], history["holds"] = []any{}, []any{}
 		time.Sleep(3 * time.Second)
 	})
 	page := openTab(t, api.address, 1280)
 	page.navigate("/lock/a", "a")
 	page.waitForText("#history ~ .empty", "Loading…")
 	page.waitForText("#history", "as of")
+	heading := eval[string](page, `document.getElementById('history').textContent`)
+	page.waitFor(`document.getElementById('history').textContent !== ` + jsString(heading)) // it is always slow
 	for i := range 3 {
 		value := fmt.Sprint("reload ", i)
 		api.edit("/v1/locks/{name}", func(lock object) { first(lock["holders"])["value"] = value })
 		page.waitForText("#holders ~ table", value)
 	}
-	if n := api.requestCount("/v1/locks/{name}/history"); n != 1 {
-		t.Errorf("got %d history requests, want 1", n)
+	if n := api.requestCount("/v1/locks/{name}/history"); n != 2 {
+		t.Errorf("got %d history requests, want 2", n)
 	}
 }
 

@@ -257,7 +257,7 @@ func TestBreakBeforeRollingRestart(t *testing.T) {
 		c.WaitReady()
 	}
 
-	page.pressShortcut("/")
+	page.focusSearch()
 	page.press("NIGHT")
 	page.waitForText(".empty", "No active lock")
 	page.click(".note a[href^='#/history']")

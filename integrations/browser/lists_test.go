@@ -121,7 +121,7 @@ func TestSearchKeepsItsMode(t *testing.T) {
 	page.navigate("/jobs", "Jobs")
 	page.navigate("/locks?find=aL&by=holder", "Search: aL")
 	page.waitForList("tbody th", "a, b")
-	page.pressShortcut("/")
+	page.focusSearch()
 	page.press(kb.Backspace)
 	page.waitFor(`location.hash === '#/locks?by=holder'`)
 	page.press("alf")
@@ -174,7 +174,7 @@ func TestFailingJobsAreOnFirstPage(t *testing.T) {
 	page.click(".filters a")
 	page.waitForRows("#failing", 10)
 	page.waitForList("[data-key='job job201'] :is([data-label=Status], [data-label=Host], [data-label=Every])",
-		"failed “disk full”, "+host+", 0 0 29 2 * UTC")
+		"failed “disk full”, "+host+" worker, 0 0 29 2 * UTC")
 	page.click("a[rel=next]")
 	page.waitFor(`document.querySelectorAll('tbody th').length === 22`)
 	page.click("#filter-text")
@@ -186,7 +186,8 @@ func TestFailingJobsAreOnFirstPage(t *testing.T) {
 func TestBreakNamesAllLocksOfHold(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
-	_, err := connect(t, c.Endpoints(), "holder").LockAll(t.Context(), []string{"a", "b", "c"})
+	holder := connect(t, c.Endpoints(), "holder")
+	held, err := holder.LockAll(t.Context(), []string{"a", "b", "c"})
 	check.OK(t, err)
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.navigate("/lock/b", "b")
@@ -195,4 +196,13 @@ func TestBreakNamesAllLocksOfHold(t *testing.T) {
 	page.waitForList("dialog :is(h2, li)", "Break the hold on 3 locks?, a, b, c")
 	page.press("stuck" + kb.Enter)
 	page.waitForText("#notice", "It loses 3 locks")
+	mustUnlock(t, held)
+	page.waitForText("#notice", "The hold has now ended")
+	page.waitForText("#history ~ table [data-label=Outcome]", "“stuck”")
+
+	held = mustLock(t, holder, "b")
+	page.click("#holders ~ table td button")
+	page.waitForText("dialog", "has held this lock")
+	mustUnlock(t, held)
+	page.waitForText("dialog:has(.danger:disabled)", "This hold has ended")
 }

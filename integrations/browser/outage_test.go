@@ -131,6 +131,13 @@ func TestSilentNodeOnEveryPage(t *testing.T) {
 			page.waitForText(".outdated h1", "As of")
 			page.waitForText(".outdated", p.text)
 			page.waitFor(`document.title.startsWith('Not current')`)
+			if eval[bool](page, `new Promise((done) => {
+				new MutationObserver(() => document.querySelector('main.outdated') || done(true))
+					.observe(document, { subtree: true, attributes: true });
+				setTimeout(done, 4000, false); // includes the next heartbeat
+			})`) {
+				t.Error("the warning disappeared while the node was silent")
+			}
 			hole.setSilent(false)
 			page.waitUntilCurrent(p)
 		})
@@ -183,6 +190,25 @@ func TestLostQuorumOnEveryPage(t *testing.T) {
 		page.waitUntilCurrent(p)
 		page.waitFor(`!document.querySelector('main').textContent.includes('No response from')`)
 	}
+}
+
+// TestSlowNodeRemainsUsable delays every heartbeat by more than its usual timeout.
+func TestSlowNodeRemainsUsable(t *testing.T) {
+	t.Parallel()
+	api := startMockAPI(t, "sample")
+	page := openTab(t, api.address, 1280)
+	page.navigate("/pools", "Pools")
+	const latency = 4 * time.Second
+	api.edit("/v1/me", func(me object) {
+		me["rules"], me["no_leader"] = false, false
+		time.Sleep(latency)
+	})
+	api.edit("/v1/pools", func(list object) {
+		first(list["pools"])["name"] = "late"
+		time.Sleep(latency)
+	})
+	page.waitForText("#stale", "not responding")
+	page.waitUntilCurrent(uiPage{title: "Pools", text: "late"})
 }
 
 // TestSuspendDiscardsCachedResults checks a jump of the clock, as when a laptop wakes up.

@@ -46,6 +46,7 @@ type driver interface {
 type inputDriver interface {
 	click(selector string) error
 	press(keys string) error
+	// pressShortcut does not type the character if the page prevents the default action.
 	pressShortcut(key string) error
 }
 
@@ -128,11 +129,10 @@ func (page *tab) press(keys string) {
 	check.OK(page.t, page.driver.press(keys))
 }
 
-// pressShortcut presses a key that the page handles as a shortcut. Unlike press, it does not type
-// the character if the page prevents the default action.
-func (page *tab) pressShortcut(key string) {
+// focusSearch presses the shortcut of the search box.
+func (page *tab) focusSearch() {
 	page.t.Helper()
-	check.OK(page.t, page.driver.pressShortcut(key))
+	check.OK(page.t, page.driver.pressShortcut("/"))
 }
 
 // eval evaluates a JavaScript expression and returns its value, or the result of a promise. It fails

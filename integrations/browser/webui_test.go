@@ -37,7 +37,7 @@ func TestBreak(t *testing.T) {
 	}
 
 	page.waitForText("h1", "Cluster is healthy")
-	page.pressShortcut("/")
+	page.focusSearch()
 	page.press("jobs/ni")
 	page.waitForText("h1", "jobs/ni")
 	page.waitForText("tbody a", "jobs/nightly")
@@ -167,7 +167,7 @@ func TestManyLocks(t *testing.T) {
 	page.waitForText("tbody", "000099")
 	page.click("a[rel=next]")
 	page.waitForText("tbody", "000199")
-	page.pressShortcut("/")
+	page.focusSearch()
 	page.press("many/0019")
 	page.waitForText("h1", "many/0019")
 	page.waitForText("tbody", "many/001999")

@@ -1,5 +1,6 @@
 // The user's permissions. The node enforces them; the UI only explains what they hide.
 
+import { ApiError } from './api.js';
 import { me } from './connection.js';
 import { h, userText } from './dom.js';
 
@@ -14,9 +15,21 @@ const visiblePrefixes = () => (me?.may ?? []).filter(({ verb }) => verb !== 'adm
  */
 export const canSee = (name) => !me?.rules || visiblePrefixes().some((prefix) => name.startsWith(prefix));
 
-/** @param {string} name */
-export const canBreak = (name) =>
-	!me?.rules || (me.may ?? []).some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
+/**
+ * @param {'break' | 'watch'} verb
+ * @param {string} name
+ */
+export const may = (verb, name) =>
+	!me?.rules || (me.may ?? []).some((grant) => grant.verb === verb && name.startsWith(grant.prefix));
+
+/**
+ * Throws the node's error for a request about all locks, if the node would deny it. Each denial
+ * would add a line to the audit log.
+ */
+export function checkSeesAll() {
+	if (canSee('')) return;
+	throw new ApiError(isSignedOut() ? 401 : 403, { detail: 'this requires the permission to see all locks' });
+}
 
 /** Renders a button that opens the sign-in form. */
 export const signInButton = (label = 'Sign in') =>

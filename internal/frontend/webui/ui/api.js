@@ -9,7 +9,7 @@
 // includes the path, because a proxy can publish several clusters under one origin.
 const credentialKey = `lockd-credential:${location.pathname}`;
 
-// The deadline of a request, in milliseconds. The node itself gives up after ten seconds.
+// The deadline of a request and its response, in milliseconds. The node itself gives up after ten seconds.
 const requestTimeout = 12_000;
 
 // The node's clock minus the browser's clock, in milliseconds. The Date header has a resolution of
@@ -19,6 +19,8 @@ const minClockOffset = 2_000;
 
 /** Returns the time on the node's clock, in Unix milliseconds. */
 export const serverNow = () => Date.now() + clockOffset;
+
+export const silenceMessage = 'The node is not responding.';
 
 /** An error response from the node. Its message is the node's error text. */
 export class ApiError extends Error {
@@ -46,7 +48,7 @@ export function setCredential(credential) {
 /**
  * @typedef {object} Options
  * @property {AbortSignal} [signal]
- * @property {number} [timeout] In milliseconds. It includes reading the response.
+ * @property {RequestPriority} [priority] A browser opens only six connections, and queues other requests.
  * @property {string} [credential] Replaces the stored credential.
  * @property {object} [body] Makes the request a POST.
  */
@@ -61,7 +63,7 @@ export function setCredential(credential) {
  * @param {(response: Response) => Promise<T>} read
  */
 async function request(path, query, options, read) {
-	const { signal, body, timeout = requestTimeout, credential = sessionStorage.getItem(credentialKey) } = options;
+	const { signal, body, priority = 'low', credential = sessionStorage.getItem(credentialKey) } = options;
 	const params = new URLSearchParams(
 		Object.entries(query).flatMap(([key, value]) => (value === undefined ? [] : [[key, String(value)]])),
 	);
@@ -71,7 +73,7 @@ async function request(path, query, options, read) {
 		const bytes = Array.from(new TextEncoder().encode(credential), (byte) => String.fromCharCode(byte));
 		headers.set('Authorization', `Bearer ${bytes.join('')}`);
 	}
-	const deadline = AbortSignal.timeout(timeout);
+	const deadline = AbortSignal.timeout(requestTimeout);
 	/** @type {Error} */
 	let error;
 	try {
@@ -79,8 +81,7 @@ async function request(path, query, options, read) {
 			...(body && { method: 'POST', body: JSON.stringify(body) }),
 			headers,
 			signal: signal ? AbortSignal.any([signal, deadline]) : deadline,
-			// A browser opens only six connections, so an urgent request must not wait behind others.
-			priority: timeout < requestTimeout ? 'high' : 'low',
+			priority,
 		});
 		const offset = Date.parse(response.headers.get('Date') ?? '') - Date.now();
 		clockOffset = Math.abs(offset) >= minClockOffset ? offset : 0;
@@ -88,7 +89,7 @@ async function request(path, query, options, read) {
 		error = await readError(response);
 	} catch (e) {
 		const isJunk = e instanceof SyntaxError; // such as the sign-in page of a proxy
-		error = new Error(isJunk ? 'The response is not from lockd. Reload the page.' : 'The node is not responding.');
+		error = new Error(isJunk ? 'The response is not from lockd. Reload the page.' : silenceMessage);
 	}
 	throw error;
 }

@@ -1,5 +1,6 @@
 // Finds the holders that need attention, and renders their section of the overview.
 
+import { checkSeesAll } from './access.js';
 import { fetchJSON, lockRequest } from './api.js';
 import { clientLabel, detail, isFailing } from './client.js';
 import { emptyList, lockLink, note, waiterCount } from './components.js';
@@ -24,7 +25,10 @@ const visibleRows = 10;
  * @param {AbortSignal} signal
  * @returns {Promise<import('../types').Top>}
  */
-export const loadTop = (signal) => fetchJSON('top', { limit: maxContendedLocks }, { signal });
+export async function loadTop(signal) {
+	checkSeesAll();
+	return fetchJSON('top', { limit: maxContendedLocks }, { signal });
+}
 
 /**
  * Checks the holders of the first locks by name, of the contended locks, and of failing sessions.
@@ -88,7 +92,7 @@ function diagnoseListed(lock, longestWait) {
 	if (!holder || holder.retained) return [];
 	let findings = diagnoseHolder(holder, countBlocked(lock));
 	if (findings.length === 0 && lock.kind !== 'pool') {
-		findings = diagnoseQueue(countBlocked(lock), Math.min(longestWait, holder.held_ms));
+		findings = diagnoseQueue(countBlocked(lock), Math.min(longestWait, holder.held_ms), holder.held_ms);
 	}
 	return findings.map((finding) => ({ ...finding, holder, lock }));
 }
@@ -98,6 +102,7 @@ function diagnoseListed(lock, longestWait) {
  * @param {AbortSignal} signal
  */
 async function findFailingHolders(signal) {
+	checkSeesAll();
 	/** @type {import('../types').Sessions} */
 	const { sessions } = await readState('sessions', { limit: maxListedSessions }, signal);
 	const failing = sessions.filter((session) => isFailing(session.liveness)).slice(0, maxInspectedSessions);

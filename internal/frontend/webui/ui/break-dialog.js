@@ -2,7 +2,7 @@
 
 import { ApiError, fetchJSON, lockRequest } from './api.js';
 import { clientLabel, leaseNoun } from './client.js';
-import { h, userText } from './dom.js';
+import { byId, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, pluralize } from './format.js';
 
 // When a hold is broken, a session gets a grace period in which to release it. A lease either runs
@@ -13,6 +13,19 @@ const graceOptions = [
 	['10m', '10 minutes'],
 ];
 const nowOption = ['now', 'now (unsafe: it may keep running)'];
+
+/** The hold of the latest dialog. @type {{ name: string, token: number, onEnded: () => void } | undefined} */
+let target;
+
+/**
+ * Updates the dialog, or the notice of a requested break, if its hold has ended.
+ * @param {import('../types').Lock} lock
+ */
+export function followBreak({ name, holders }) {
+	if (target?.name !== name || holders.some(({ token, ended }) => token === target?.token && !ended)) return;
+	target.onEnded();
+	target = undefined;
+}
 
 /**
  * Returns the choices of when the hold ends, and the consequence of a break for the holder.
@@ -96,7 +109,7 @@ export function showBreakDialog(lock, holder) {
 				` has held ${isSingle ? 'this lock' : 'these locks'} for `,
 				elapsedTime(holder.held_ms),
 				`. ${consequence}`,
-				nextWaiter && [' The next waiter is ', clientLabel(nextWaiter), '.'],
+				nextWaiter && [' The next waiter for ', userText(lock.name), ' is ', clientLabel(nextWaiter), '.'],
 			),
 			describeFreed(holder),
 			h('label', { for: 'reason' }, 'Reason'),
@@ -109,6 +122,14 @@ export function showBreakDialog(lock, holder) {
 		),
 	);
 
+	const notice = byId('notice');
+	const confirmEnd = () => notice.textContent && notice.append(' The hold has now ended.');
+	const preventBreak = () => {
+		if (!submitButton.disabled) errorMessage.textContent = 'This hold has ended in the meantime.';
+		submitButton.disabled = true;
+	};
+	target = { name: lock.name, token: holder.token, onEnded: preventBreak };
+
 	/** @param {SubmitEvent} e */
 	async function handleSubmit(e) {
 		e.preventDefault();
@@ -116,13 +137,14 @@ export function showBreakDialog(lock, holder) {
 		errorMessage.textContent = '';
 		try {
 			const timing = grace.value === 'now' ? { now: true } : { grace: grace.value };
-			const [path, target] = lockRequest(lock.name, 'break');
-			await fetchJSON(path, {}, { body: { ...target, token: holder.token, reason: reason.value, ...timing } });
+			const [path, query] = lockRequest(lock.name, 'break');
+			await fetchJSON(path, {}, { body: { ...query, token: holder.token, reason: reason.value, ...timing } });
 			const selectedLabel = grace.selectedOptions[0].text;
 			const result = hasNoGrace
 				? ` loses ${subject} ${selectedLabel}.`
 				: ` was asked to stop. It loses ${subject} if it does not stop within ${selectedLabel}.`;
-			document.getElementById('notice')?.replaceChildren(clientLabel(holder), result);
+			notice.replaceChildren(clientLabel(holder), result);
+			target = { name: lock.name, token: holder.token, onEnded: confirmEnd };
 			dialog.close();
 		} catch (error) {
 			const isRejected = error instanceof ApiError && error.status < 500;

@@ -1,7 +1,8 @@
 // Bar charts of the last hour, with one bar per minute.
 
+import { checkSeesAll } from './access.js';
 import { fetchJSON } from './api.js';
-import { loadSection, note } from './components.js';
+import { emptyState, loadSection, note } from './components.js';
 import { h, svg } from './dom.js';
 import { formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 
@@ -19,13 +20,18 @@ const height = 40; // in SVG units; CSS scales the chart
  * @param {string} name A lock, or '' for all locks.
  * @param {AbortSignal} signal
  */
-export const loadCharts = (name, signal) =>
-	loadSection(
-		'hour',
-		['Last hour ', h('small', {}, 'average of each minute')],
-		fetchJSON('timeline', { name: name || undefined }, { signal }),
-		(timeline) => renderCharts(timeline, Boolean(name)),
+export function loadCharts(name, signal) {
+	const load = async () => {
+		if (!name) checkSeesAll();
+		return fetchJSON('timeline', { name: name || undefined }, { signal });
+	};
+	const heading = ['Last hour ', h('small', {}, 'average of each minute')];
+	return loadSection('hour', heading, load(), (result) =>
+		result.last_ms > 0 || result.minutes.length > 1 ? renderCharts(result, Boolean(name)) : noStatistics(),
 	);
+}
+
+export const noStatistics = () => emptyState('This node has no statistics yet.');
 
 /**
  * @param {import('../types').Timeline} timeline

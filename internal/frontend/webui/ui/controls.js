@@ -35,7 +35,7 @@ export function filterBar(title, choices, current, urlFor) {
 export const field = (label, props) => h('div', {}, h('label', { for: props.id }, label), h('input', props));
 
 /**
- * Renders a form of text filters. Clearing an input applies the form at once.
+ * Renders a form of text filters.
  * @param {{ id: string, label: string, value: string }[]} fields
  * @param {(values: string[]) => string} urlFor
  */
@@ -46,12 +46,10 @@ export function filterForm(fields, urlFor) {
 		const inputs = /** @type {Element} */ (e.currentTarget).querySelectorAll('input');
 		location.hash = urlFor([...inputs].map((input) => input.value.trim()));
 	};
-	/** @param {Event} e */
-	const oninput = (e) => /** @type {HTMLInputElement} */ (e.target).value || onsubmit(e);
-	const textInput = { type: 'search', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
+	const textInput = { type: 'text', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
 	return h(
 		'form',
-		{ class: 'inline', 'data-key': 'filter', onsubmit, oninput },
+		{ class: 'inline', 'data-key': 'filter', onsubmit },
 		fields.map(({ label, ...props }) => field(label, { ...textInput, ...props })),
 		h('button', { type: 'submit', class: 'secondary' }, 'Filter'),
 	);

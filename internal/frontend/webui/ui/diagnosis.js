@@ -1,6 +1,7 @@
 // Rules that identify holders that need attention, with advice for each case.
 
 import { describeBreak, describeContact, isFailing, neverExpires } from './client.js';
+import { me } from './connection.js';
 import { formatDuration, formatTime, pluralize } from './format.js';
 
 /**
@@ -96,8 +97,9 @@ export function diagnoseHolder(holder, waiting, why) {
 				'If the client has finished, break the hold now.',
 		});
 	}
-	// The leader of an election holds its lock for as long as it can.
-	if (why?.unusually_long && !holder.candidate) {
+	// The leader of an election holds its lock for as long as it can. Nobody can release a lock while
+	// the cluster has no leader.
+	if (why?.unusually_long && !holder.candidate && !me?.no_leader) {
 		const samples = pluralize(why.typical_hold_samples ?? 0, 'hold');
 		const typical = `${formatDuration(why.typical_hold_ms ?? 0)}, based on ${samples}`;
 		findings.push({
@@ -147,25 +149,30 @@ export function diagnoseLock(lock) {
 		const own = diagnoseHolder(holder, waiting, i === 0 ? lock.why : undefined);
 		return [...own, ...diagnoseSelfWait(lock, holder)].map((finding) => ({ ...finding, holder }));
 	});
-	if (findings.length > 0 || active.length === 0 || lock.pool) return findings;
+	const [oldest] = active;
+	if (findings.length > 0 || !oldest || lock.pool) return findings;
 	const longestWait = Math.max(...lock.waiters.map((waiter) => (isStandby(waiter) ? 0 : waiter.waited_ms)), 0);
-	return diagnoseQueue(waiting, longestWait).map((finding) => ({ ...finding, holder: active[0] }));
+	return diagnoseQueue(waiting, longestWait, oldest.held_ms).map((finding) => ({ ...finding, holder: oldest }));
 }
 
 /**
  * Reports a long queue. Call it only if no problem of a holder explains the queue.
  * @param {number} waiting Number of waiters, without standbys.
  * @param {number} longestWait In milliseconds.
+ * @param {number} heldFor Age of the oldest hold, in milliseconds.
  * @returns {Finding[]}
  */
-export function diagnoseQueue(waiting, longestWait) {
+export function diagnoseQueue(waiting, longestWait, heldFor) {
 	if (waiting < minLongQueue || longestWait < minLongWait) return [];
 	return [
 		{
 			severity: 'warning',
 			title: 'Long queue',
 			evidence: [`${pluralize(waiting, 'request')} have waited for up to ${formatDuration(longestWait)}`],
-			advice: 'Check whether the work of the holder is stuck. Otherwise, shorten the holds or split the lock.',
+			advice:
+				heldFor < longestWait
+					? 'The queue has moved since these requests joined it. If it stays long, shorten the holds.'
+					: 'They have all waited for this holder. Check whether its work is stuck.',
 		},
 	];
 }

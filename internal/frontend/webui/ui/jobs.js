@@ -175,10 +175,10 @@ function describeCause({ status, failing, due, missed, running, last_run: last }
 	if (!failing) return status === 'running' && runTime;
 	/** @type {(text: string, time: string | undefined) => string | undefined} */
 	const at = (text, time) => time && `${text} at ${formatTime(new Date(time), true)}`;
-	let cause = at('was due', due);
-	if (status === 'missed') cause = at('the period ended', missed);
-	else if (status === last?.outcome) cause = describeFailure(last);
-	return [cause, runTime && `now running ${runTime}`].filter(Boolean).join('; ');
+	const causes = [status === 'missed' ? at('the period ended', missed) : at('was due', due)];
+	if (status === last?.outcome) causes[0] = describeFailure(last);
+	else if (last?.outcome === 'failed') causes.push(`the last run failed: ${describeFailure(last)}`);
+	return [...causes, runTime && `now running ${runTime}`].filter(Boolean).join('; ');
 }
 
 /** @param {import('../types').JobRun} run */
@@ -211,7 +211,7 @@ export function renderJobs(jobs, label = 'Jobs') {
 			cells: [
 				lockLink(name),
 				renderJobStatus(job),
-				run && userText(run.host || run.identity),
+				run && renderHost(run),
 				last?.ended && timeAgo(Date.parse(last.ended)),
 				success ? timeAgo(Date.parse(success)) : missing('none'),
 				missed && timeAgo(Date.parse(missed)),
@@ -226,6 +226,13 @@ export function renderJobs(jobs, label = 'Jobs') {
 		};
 	});
 	return table(label, columns, rows);
+}
+
+/** @param {import('../types').JobRun} run */
+function renderHost(run) {
+	const { host, identity } = run;
+	const addsIdentity = host && identity && !identity.includes(host);
+	return [userText(host || identity), addsIdentity && h('small', { class: 'muted' }, ' ', userText(identity))];
 }
 
 /** @param {Job} job */

@@ -19,7 +19,7 @@ const minGap = 3_000;
 // as the query took, up to maxReuse milliseconds.
 const reuseFactor = 20;
 const maxReuse = 60_000;
-// If a node did not respond, the query is repeated this soon, so that the node's return is noticed.
+// After an error or if a node did not respond, the pause is as long as the query, but at least this.
 const minPartialReuse = 1_000;
 // A view waits this many milliseconds for a query. A later result causes a reload.
 const maxWait = 200;
@@ -36,6 +36,7 @@ export function recordsLoader(load, minReuse = () => 0) {
 	/** @type {Promise<T> | undefined} */
 	let latest;
 	let expiry = 0;
+	let previousTook = 0; // of a complete result
 	/** @param {AbortSignal} signal */
 	const update = async (signal) => {
 		expiry = Infinity;
@@ -43,10 +44,13 @@ export function recordsLoader(load, minReuse = () => 0) {
 		const result = load(signal);
 		const [outcome] = await Promise.allSettled([result]);
 		const took = performance.now() - start;
-		let reuse = Math.min(reuseFactor * took, maxReuse);
-		if (outcome.status === 'rejected') reuse = outcome.reason instanceof ApiError ? reuse : 0;
-		else if (outcome.value.silent.length > 0) reuse = Math.max(took, minPartialReuse);
-		else reuse = Math.max(reuse, minReuse(outcome.value));
+		const isComplete = outcome.status === 'fulfilled' && outcome.value.silent.length === 0;
+		// A single slow query may only have waited for a node that was paused.
+		const cost = Math.min(took, previousTook);
+		previousTook = isComplete ? took : 0;
+		let reuse = Math.max(took, minPartialReuse);
+		if (isComplete) reuse = Math.max(Math.min(reuseFactor * cost, maxReuse), minReuse(outcome.value));
+		else if (outcome.status === 'rejected' && !(outcome.reason instanceof ApiError)) reuse = 0;
 		latest = result;
 		expiry = performance.now() + reuse;
 		if (took > maxWait && !signal.aborted) requestReload();

@@ -1,6 +1,6 @@
 // The tables of a lock's holders and waiters.
 
-import { canBreak } from './access.js';
+import { may } from './access.js';
 import { showBreakDialog } from './break-dialog.js';
 import { clientLabel, describeContact, detail, leaseNoun, livenessBadge, originDetails } from './client.js';
 import { duration, lockLinks, missing, renderOmitted, section } from './components.js';
@@ -25,7 +25,7 @@ export function renderHolders(lock) {
 		{ title: 'Held for', numeric: true, wideOnly: true },
 		{ title: 'Ends', wideOnly: true },
 		lock.holders.some(({ names }) => names.length > 1) && { title: 'Together with', wideOnly: true, wraps: true },
-		canBreak(lock.name) && { title: 'Break', numeric: true, isAction: true },
+		may('break', lock.name) && { title: 'Break', numeric: true, isAction: true },
 	];
 	const rows = lock.holders.map((holder) => ({
 		key: String(holder.token),
@@ -36,7 +36,7 @@ export function renderHolders(lock) {
 			elapsedTime(holder.held_ms),
 			userText(describeEnd(holder)),
 			renderOtherNames(holder, lock),
-			!holder.ended && holder.names.every(canBreak) && breakButton(lock, holder),
+			!holder.ended && holder.names.every((name) => may('break', name)) && breakButton(lock, holder),
 		],
 		details: [
 			detail('Message', holder.message),
@@ -75,11 +75,7 @@ const requestDetails = (request) => [
  * @param {Holder | Waiter} request
  * @param {Lock} lock
  */
-function renderOtherNames({ names }, lock) {
-	const visible = names.filter((name) => name && name !== lock.name);
-	const hidden = names.filter((name) => !name).length;
-	return [...lockLinks(visible), hidden > 0 && missing(` ${pluralize(hidden, 'hidden lock')}`)];
-}
+const renderOtherNames = ({ names }, lock) => lockLinks(names.filter((name) => name !== lock.name));
 
 /**
  * @param {Lock} lock

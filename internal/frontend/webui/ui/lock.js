@@ -2,6 +2,7 @@
 
 import { lockRequest, serverNow } from './api.js';
 import { blockerFinder } from './blockers.js';
+import { followBreak } from './break-dialog.js';
 import { loadCharts } from './chart.js';
 import { clientLabel } from './client.js';
 import {
@@ -15,7 +16,7 @@ import {
 	section,
 	viewURL,
 } from './components.js';
-import { readState } from './connection.js';
+import { me, readState } from './connection.js';
 import { diagnoseLock } from './diagnosis.js';
 import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
@@ -81,6 +82,7 @@ export function lockView(name, params) {
 			]);
 			const loaded = await loadedRecords;
 			addBreakTimes(lock, loaded);
+			followBreak(lock);
 			wasInUse ||= lock.held > 0 || lock.waiting > 0 || lock.kind === 'pool' || job.some(Boolean);
 			const isUnused = !wasInUse && lock.why.obstacle === 'none' && loaded && allRecords(loaded).length === 0;
 			const allFindings = diagnoseLock(lock);
@@ -96,7 +98,7 @@ export function lockView(name, params) {
 				h('h1', { tabindex: -1, class: name.length > 80 && 'long' }, userText(name)),
 				h('p', { class: 'sr-only', role: 'status' }, screenReaderStatus),
 				h('p', { class: 'lead' }, isUnused ? describeUnusedName(name) : describeState(lock)),
-				!lock.pool && renderWaitEstimate(lock),
+				!lock.pool && !me?.no_leader && renderWaitEstimate(lock),
 				findings.length > 0 &&
 					h('ul', { class: 'issues', 'data-key': 'findings' }, findings.map(renderFinding)),
 				allFindings.length > maxFindings &&
@@ -163,7 +165,8 @@ function describeState(lock) {
 	}
 	const first = lock.holders[0];
 	const { obstacle, text } = lock.why;
-	if (obstacle === 'none') return `${describeAvailability(lock)}. A request would be granted immediately.`;
+	const prospect = me?.no_leader ? '' : ' A request would be granted immediately.';
+	if (obstacle === 'none') return `${describeAvailability(lock)}.${prospect}`;
 	if (obstacle !== 'held' || !first) return [userText(text), '.'];
 	if (isFinished(lock)) return describeFinished(lock);
 	const verb = first.candidate ? 'Led' : 'Held';

@@ -78,6 +78,7 @@ function highlightLink(path) {
 /** @param {string} [denial] */
 function requestSignIn(denial) {
 	routeController.abort();
+	document.querySelector('dialog')?.close();
 	showSignIn(renderRoute, denial);
 }
 

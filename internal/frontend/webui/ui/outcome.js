@@ -62,6 +62,7 @@ export function renderOutcome(hold) {
 	const { outcome, message, free_at_ms: freeAt } = hold;
 	const remarks = [
 		outcome && describeLoss(hold),
+		hold.break && `break by ${hold.break.by}${hold.break.reason && `: “${hold.break.reason}”`}`,
 		freeAt && `free at ${formatTime(new Date(freeAt), true)}`,
 		message && `“${message}”`,
 	].filter(Boolean);

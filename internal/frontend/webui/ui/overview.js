@@ -2,7 +2,7 @@
 
 import { fetchJSON } from './api.js';
 import { findProblems, loadTop, maxContendedLocks, renderProblems } from './attention.js';
-import { loadCharts } from './chart.js';
+import { loadCharts, noStatistics } from './chart.js';
 import { clientLabel } from './client.js';
 import { renderHealth, renderNodes } from './cluster.js';
 import {
@@ -126,6 +126,7 @@ const renderLostHolds = (records) => [
 
 /** @param {Top} top */
 function renderContention(top) {
+	if (top.window_ms === 0) return noStatistics();
 	const period = formatDuration(Math.ceil(top.window_ms / 60_000) * 60_000);
 	const columns = [
 		{ title: 'Lock' },

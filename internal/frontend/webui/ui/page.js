@@ -1,7 +1,7 @@
 // Displays a view, and says so whenever its data is old, incomplete or missing.
 
-import { describeScope, isSignedOut } from './access.js';
-import { hasCredential } from './api.js';
+import { describeScope, isSignedOut, signInButton } from './access.js';
+import { ApiError, hasCredential } from './api.js';
 import { describeUnreachable } from './cluster.js';
 import { emptyState } from './components.js';
 import { me } from './connection.js';
@@ -13,6 +13,7 @@ import { restoreTables } from './table.js';
 
 const main = byId('main');
 let shownTitle = '';
+let updatedAt = '';
 
 /**
  * Returns a listener that displays the results of one route's loads.
@@ -20,7 +21,7 @@ let shownTitle = '';
  */
 export function createPage() {
 	let ownTitle = ''; // empty while the content of the previous route is displayed
-	let updatedAt = ''; // empty until the route has data
+	let hasData = false;
 	let hasFailed = false;
 	/** @type {(title: string, children: Child[], updatesInPlace?: boolean) => void} */
 	const show = (title, children, updatesInPlace = false) => {
@@ -33,24 +34,31 @@ export function createPage() {
 	main.setAttribute('aria-busy', 'true');
 	return {
 		onLoad(view, children, unreachable) {
-			updatedAt = formatTime(new Date(), true);
+			hasData = true;
 			hasFailed = false;
 			show(view.title, children, view.updatesInPlace);
 			setBanner('stale', me?.no_leader ? describeNoLeader(unreachable) : []);
 			setBanner('scope', view.prefix === undefined ? [] : describeScope(view.prefix));
 		},
-		onDelay({ title }) {
+		onDelay({ title, updatesInPlace }) {
 			if (hasFailed) return;
-			if (updatedAt) return markOutdated(updatedAt, 'Waiting for the node.');
+			if (hasData) return markOutdated('Waiting for the node.');
+			// Keep the form in which the user has just entered a filter.
+			if (updatesInPlace && title === shownTitle && !ownTitle) return markOutdated('Loading the new selection.');
 			show(title, [h('h1', { tabindex: -1 }, title), emptyState('Loading…')]);
 			main.setAttribute('aria-busy', 'true');
 		},
-		onError({ message }) {
+		onError(error) {
 			hasFailed = true;
-			if (updatedAt) return markOutdated(updatedAt, message);
-			const title = 'Unable to load this page';
-			const reason = h('p', { class: 'error' }, userText(message));
-			show(title, [h('h1', { tabindex: -1 }, title), reason, emptyState('The page keeps trying.')]);
+			const isDenied = error instanceof ApiError && error.status === 403 && me?.identity;
+			hasData &&= !isDenied;
+			if (hasData) return markOutdated(error.message);
+			const title = isDenied ? 'Permission denied' : 'Unable to load this page';
+			show(title, [
+				h('h1', { tabindex: -1 }, title),
+				h('p', { class: 'error' }, userText(error.message)),
+				emptyState(isDenied ? signInButton('Use another credential') : 'The page keeps trying.'),
+			]);
 		},
 	};
 }
@@ -84,16 +92,16 @@ export function showContent(title, children, isUpdate = false) {
 		}
 	}
 	shownTitle = title;
+	updatedAt = formatTime(new Date(), true);
 	document.title = `${title} · lockd`;
 	showUser();
 }
 
 /**
  * Keeps the content, but marks it as old until showContent is called.
- * @param {string} updatedAt
  * @param {string} reason
  */
-function markOutdated(updatedAt, reason) {
+function markOutdated(reason) {
 	const warning = h('strong', {}, 'This page is not current.');
 	setBanner('stale', [warning, ` Last updated at ${updatedAt}. `, userText(reason)]);
 	if (main.classList.contains('outdated')) return;

@@ -1,6 +1,6 @@
 // The detail view of a pool: its members and items.
 
-import { clientLabel, describeContact, detail, livenessBadge, originDetails } from './client.js';
+import { clientLabel, describeContact, detail, isFailing, livenessBadge, originDetails } from './client.js';
 import { emptyState, lockLink, lockURL, missing, note, poolURL, renderOmitted, section } from './components.js';
 import { readState } from './connection.js';
 import { filterBar, paginateArray } from './controls.js';
@@ -50,11 +50,12 @@ export function poolView(name, params) {
 				h('h1', { tabindex: -1, class: name.length > 80 && 'long' }, userText(name)),
 			];
 			if (!pool) return [...heading, h('p', { class: 'lead' }, 'This pool was deleted or does not exist.')];
+			const failing = pool.members.filter((member) => isFailing(member.liveness));
 			this.minInterval = Math.min(pool.items.length * pausePerItem, maxPause);
 			return [
 				...heading,
 				h('p', { class: 'lead' }, describePool(pool)),
-				h('p', {}, 'Status: ', renderPoolStatus(pool)),
+				h('p', {}, 'Status: ', renderPoolStatus(pool, failing.length)),
 				note(
 					`Shards move to a new member after ${formatDuration(pool.settle_ms)}. The `,
 					h('a', { href: lockURL(name) }, "pool's lock"),

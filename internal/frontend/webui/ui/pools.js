@@ -58,12 +58,14 @@ export const poolNeedsAttention = (pool) => pool.overdue > 0 || countUnowned(poo
 /**
  * Renders a badge for each reason that a pool has not settled.
  * @param {PoolStatus} pool
+ * @param {number} [failingMembers] Only the response for a single pool has their liveness.
  */
-export function renderPoolStatus(pool) {
+export function renderPoolStatus(pool, failingMembers = 0) {
 	/** @type {(count: number, severity: string, label: string) => Element | false} */
 	const badge = (count, severity, label) =>
 		count > 0 && h('span', { class: `badge ${severity}` }, `${formatNumber(count)} ${label}`);
 	const badges = [
+		badge(failingMembers, 'critical', 'disconnected or unresponsive'),
 		badge(pool.overdue, 'critical', 'overdue'),
 		badge(countUnowned(pool), 'warning', 'unowned'),
 		pool.waiting >= minLongQueue && badge(pool.waiting, 'warning', 'waiting'),

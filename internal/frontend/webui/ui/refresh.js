@@ -1,7 +1,8 @@
 // Keeps the current view up to date, and reports when that fails.
 
+import { may } from './access.js';
 import { fetchJSON, watch } from './api.js';
-import { identify, me, monitorNode } from './connection.js';
+import { identify, me, monitorNode, outage } from './connection.js';
 import { sleep, untilVisible } from './sleep.js';
 
 /**
@@ -11,7 +12,7 @@ import { sleep, untilVisible } from './sleep.js';
  * @property {string} title
  * @property {string} [prefix] Name prefix of the locks that the view lists. It is omitted if the
  *   node either returns or denies all of the view's data.
- * @property {import('./api.js').Query} [watch] The locks whose changes cause a reload.
+ * @property {{ name?: string, prefix?: string }} [watch] The locks whose changes cause a reload.
  * @property {number} [minInterval] Minimum time between reloads, in milliseconds. A load may
  *   change it.
  * @property {number} [maxInterval] Time after which the view is reloaded without an event.
@@ -32,7 +33,7 @@ const defaultMinInterval = 500;
 const defaultMaxInterval = 3_000;
 // A load is late after this time. During a view's first load, the page shows other or older data.
 const firstLoadDelay = 500;
-const reloadDelay = 3_000;
+const minReloadDelay = 3_000;
 // If a watch has not started after this time, the view is loaded anyway.
 const watchStartTimeout = 300;
 
@@ -55,15 +56,17 @@ export async function refreshLoop(createView, signal, listener) {
 		connection = new AbortController();
 		const viewSignal = AbortSignal.any([signal, connection.signal]);
 		const view = createView();
-		for (let delay = firstLoadDelay; !viewSignal.aborted; delay = reloadDelay) {
+		let delay = firstLoadDelay;
+		while (!viewSignal.aborted) {
 			await untilVisible(viewSignal);
-			await refreshOnce(view, viewSignal, delay, listener);
+			const took = await refreshOnce(view, viewSignal, delay, listener);
+			delay = Math.max(minReloadDelay, 2 * took); // a link that is always slow is not an outage
 		}
 	}
 }
 
 /**
- * Loads a view, and waits until the next load is due.
+ * Loads a view, and waits until the next load is due. Returns the duration of the load.
  * @param {View} view
  * @param {AbortSignal} viewSignal
  * @param {number} delay Time after which the load is late.
@@ -73,28 +76,33 @@ async function refreshOnce(view, viewSignal, delay, { onLoad, onDelay, onError }
 	const iteration = new AbortController();
 	const signal = AbortSignal.any([viewSignal, iteration.signal]);
 	const delayTimer = setTimeout(() => onDelay(view), delay);
+	const start = performance.now();
 	reloadRequest = Promise.withResolvers();
 	try {
 		await identify(signal);
-		if (view.watch && !me?.no_leader) await startWatch(view.watch, signal);
+		if (view.watch) await startWatch(view.watch, signal);
 		const [children, unreachable] = await Promise.all([view.load(signal, viewSignal), findUnreachable(signal)]);
+		if (outage) throw outage; // a view can consist entirely of cached or pending results
 		if (!signal.aborted) onLoad(view, children, unreachable);
 	} catch (e) {
 		if (!signal.aborted) onError(/** @type {Error} */ (e));
 	}
 	clearTimeout(delayTimer);
+	const took = performance.now() - start;
 	const minPause = sleep(view.minInterval ?? defaultMinInterval, viewSignal);
 	await Promise.race([reloadRequest.promise, sleep(view.maxInterval ?? defaultMaxInterval, signal)]);
 	iteration.abort();
 	await minPause;
+	return took;
 }
 
 /**
  * Requests a reload at the next event. If the watch fails, polling takes its place.
- * @param {import('./api.js').Query} query
+ * @param {NonNullable<View['watch']>} query
  * @param {AbortSignal} signal
  */
 async function startWatch(query, signal) {
+	if (me?.no_leader || !may('watch', query.name ?? query.prefix ?? '')) return;
 	const started = watch(query, signal);
 	started.then(({ event }) => event).then(requestReload, () => {});
 	await Promise.race([started.catch(() => {}), sleep(watchStartTimeout, signal)]);

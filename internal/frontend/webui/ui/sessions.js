@@ -86,7 +86,7 @@ async function loadDetails(hosts, signal) {
 function renderLocks(id, requests, hasMore) {
 	const href = sessionURL(id);
 	if (!requests) return h('a', { href, class: 'muted' }, 'not loaded');
-	const names = requests.flatMap((request) => request.names).filter(Boolean);
+	const names = [...new Set(requests.flatMap((request) => request.names))];
 	const omitted = names.length - maxListedLocks;
 	const more = `and ${hasMore ? 'at least ' : ''}${formatNumber(omitted)} more`;
 	return [...lockLinks(names.slice(0, maxListedLocks)), omitted > 0 && h('a', { href, class: 'muted' }, ` ${more}`)];

@@ -1,5 +1,6 @@
 // The sign-in form.
 
+import { isSignedOut } from './access.js';
 import { ApiError, fetchJSON, hasCredential, setCredential } from './api.js';
 import { note } from './components.js';
 import { me, setIdentity } from './connection.js';
@@ -15,7 +16,8 @@ const maxCredentialLength = 4096; // proxies reject longer headers
  */
 export function showSignIn(onDone, denial) {
 	const input = h('input', { id: 'credential', type: 'password', autocomplete: 'current-password', required: true });
-	const reason = denial ?? 'A credential determines which locks you may see and break.';
+	const isExpected = !denial || (isSignedOut() && !hasCredential());
+	const reason = isExpected ? 'A credential determines which locks you may see and break.' : denial;
 	const message = h('p', { role: 'alert', class: denial && hasCredential() && 'error' }, userText(reason));
 	/** @param {SubmitEvent} e */
 	const onsubmit = async (e) => {
