@@ -49,7 +49,7 @@ export function overviewView() {
 	const loadFailingJobs = failingJobsLoader();
 	/** @type {(cluster: import('../types').Cluster, viewSignal: AbortSignal) => Promise<Element> | Element} */
 	const loadWaitsSection = ({ status }, viewSignal) => {
-		const title = heading('Longest waits', 'per lock, in the last 24 hours');
+		const title = heading('Longest completed waits', 'per lock, in the last 24 hours');
 		if (status.locks <= maxLocksForWaits) {
 			return loadSection('longest-waits', title, loadWaits(viewSignal), renderLongestWaits);
 		}
