@@ -45,7 +45,7 @@ func TestSignIn(t *testing.T) {
 	page.waitForText("h1", "Sign in")
 	page.press("wrong" + kb.Enter)
 	page.waitForText("form .error", "credential")
-	page.waitFor(`document.activeElement.id === 'credential' && document.activeElement.value === ''`)
+	page.waitFor(`document.activeElement.id === 'credential'`) // typing replaces the wrong credential
 	page.press("on call" + kb.Enter)
 	page.waitForText("h1", "Cluster has a leader")
 	page.waitForText("#user", "Signed in as oncall")

@@ -189,8 +189,8 @@ func TestHistoryIsNotPolled(t *testing.T) {
 	api := startMockAPI(t, "sample")
 	api.edit("/v1/locks/{name}/history", func(history object) {
 		history["silent"], history["holds"] = []any{}, []any{}
-		time.Sleep(3 * time.Second)
 	})
+	api.delay("/v1/locks/{name}/history", 3*time.Second)
 	page := openTab(t, api.address, 1280)
 	page.navigate("/lock/a", "a")
 	page.waitForText("#history ~ .empty", "Loading…")

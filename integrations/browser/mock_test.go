@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/webui"
+	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
 // object is a JSON object.
@@ -45,9 +46,10 @@ type mockAPI struct {
 		Components struct{ Schemas map[string]*schema }
 	}
 
-	mu       sync.Mutex              // guards the fields below
-	edits    map[string]func(object) // by path pattern
-	requests map[string]int          // by path pattern
+	mu       sync.Mutex               // guards the fields below
+	edits    map[string]func(object)  // by path pattern
+	delays   map[string]time.Duration // by path pattern
+	requests map[string]int           // by path pattern
 }
 
 // sampleNumber is the value of all numbers. It equals three days in milliseconds, so a formatted
@@ -60,6 +62,7 @@ var testStart = time.Now()
 func startMockAPI(t *testing.T, text string) *mockAPI {
 	t.Helper()
 	m := &mockAPI{text: text, edits: map[string]func(object){}, requests: map[string]int{}}
+	m.delays = map[string]time.Duration{}
 	spec, err := os.ReadFile("../../internal/frontend/httpapi/openapi.json")
 	if err != nil {
 		t.Fatal(err)
@@ -75,12 +78,15 @@ func startMockAPI(t *testing.T, text string) *mockAPI {
 	mux := http.NewServeMux()
 	for pattern, item := range m.spec.Paths {
 		if s := item.Get.Responses["200"].Content["application/json"].Schema; s != nil {
-			mux.HandleFunc("GET "+pattern, func(w http.ResponseWriter, _ *http.Request) {
+			mux.HandleFunc("GET "+pattern, func(w http.ResponseWriter, r *http.Request) {
 				body, _ := m.sample(s).(object)
 				m.mu.Lock()
 				m.requests[pattern]++
-				edit := m.edits[pattern]
+				edit, delay := m.edits[pattern], m.delays[pattern]
 				m.mu.Unlock()
+				if delay > 0 && !sleep.For(r.Context(), delay) {
+					return
+				}
 				if edit != nil {
 					edit(body)
 				}
@@ -99,6 +105,13 @@ func (m *mockAPI) edit(pattern string, f func(body object)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.edits[pattern] = f
+}
+
+// delay sets the latency of the responses for a path pattern.
+func (m *mockAPI) delay(pattern string, latency time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.delays[pattern] = latency
 }
 
 func (m *mockAPI) requestCount(pattern string) int {

@@ -198,30 +198,28 @@ func TestSlowNodeRemainsUsable(t *testing.T) {
 	api := startMockAPI(t, "sample")
 	page := openTab(t, api.address, 1280)
 	page.navigate("/pools", "Pools")
-	const latency = 4 * time.Second
-	api.edit("/v1/me", func(me object) {
-		me["rules"], me["no_leader"] = false, false
-		time.Sleep(latency)
-	})
-	api.edit("/v1/pools", func(list object) {
-		first(list["pools"])["name"] = "late"
-		time.Sleep(latency)
-	})
+	api.delay("/v1/me", 4*time.Second)
+	api.delay("/v1/pools", 4*time.Second)
+	api.edit("/v1/pools", func(list object) { first(list["pools"])["name"] = "late" })
 	page.waitForText("#stale", "not responding")
 	page.waitUntilCurrent(uiPage{title: "Pools", text: "late"})
 }
 
-// TestSuspendDiscardsCachedResults checks a jump of the clock, as when a laptop wakes up.
-func TestSuspendDiscardsCachedResults(t *testing.T) {
+// TestSuspendRenewsCachedResults checks a jump of the clock, as when a laptop wakes up. The rows must
+// remain until the new ones have arrived.
+func TestSuspendRenewsCachedResults(t *testing.T) {
 	t.Parallel()
 	api := startMockAPI(t, "sample")
 	api.edit("/v1/history", func(history object) { history["silent"] = []any{} })
 	page := openTab(t, api.address, 1280)
 	page.navigate("/history", "History")
 	page.waitForText("#holds", "the newest 1 hold") // a full page is reused for a minute
-	proceed := make(chan struct{})
-	defer close(proceed)
-	api.edit("/v1/history", func(object) { <-proceed })
-	eval[bool](page, `{ const now = Date.now; Date.now = () => now() + 3_600_000; } true`)
-	page.waitForText("#holds ~ .empty", "Loading…")
+	api.delay("/v1/history", time.Second)
+	api.edit("/v1/history", func(history object) { first(history["holds"])["name"] = "new" })
+	eval[bool](page, `{
+		const now = Date.now;
+		Date.now = () => now() + 3_600_000;
+		window.shownTable = document.querySelector('table');
+	} true`)
+	page.waitFor(`shownTable.isConnected && shownTable.querySelector('tbody th').textContent === 'new'`)
 }

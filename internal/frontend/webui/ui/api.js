@@ -80,6 +80,7 @@ async function request(path, query, options, read) {
 		const response = await fetch(`v1/${path}${params.size ? `?${params}` : ''}`, {
 			...(body && { method: 'POST', body: JSON.stringify(body) }),
 			headers,
+			cache: 'no-store', // a browser's cache would queue this request behind an equal one that hangs
 			signal: signal ? AbortSignal.any([signal, deadline]) : deadline,
 			priority,
 		});

@@ -2,6 +2,7 @@
 
 import { ApiError, fetchJSON, lockRequest } from './api.js';
 import { clientLabel, leaseNoun } from './client.js';
+import { me } from './connection.js';
 import { byId, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, pluralize } from './format.js';
 
@@ -22,6 +23,7 @@ let target;
  * @param {import('../types').Lock} lock
  */
 export function followBreak({ name, holders }) {
+	if (me?.no_leader) return; // the node's own copy may lag
 	if (target?.name !== name || holders.some(({ token, ended }) => token === target?.token && !ended)) return;
 	target.onEnded();
 	target = undefined;
@@ -134,7 +136,7 @@ export function showBreakDialog(lock, holder) {
 	async function handleSubmit(e) {
 		e.preventDefault();
 		submitButton.disabled = true;
-		errorMessage.textContent = '';
+		errorMessage.textContent = 'Sending the request. Closing this dialog does not withdraw it.';
 		try {
 			const timing = grace.value === 'now' ? { now: true } : { grace: grace.value };
 			const [path, query] = lockRequest(lock.name, 'break');
@@ -149,7 +151,9 @@ export function showBreakDialog(lock, holder) {
 		} catch (error) {
 			const isRejected = error instanceof ApiError && error.status < 500;
 			const warning = isRejected ? '' : ' The break may still take effect.';
-			errorMessage.replaceChildren(userText(/** @type {Error} */ (error).message), warning);
+			const { message } = /** @type {Error} */ (error);
+			if (dialog.open) errorMessage.replaceChildren(userText(message), warning);
+			else notice.replaceChildren('The break has failed: ', userText(message), warning);
 			submitButton.disabled = false;
 		}
 	}

@@ -9,8 +9,6 @@ import { sleep, untilVisible } from './sleep.js';
 // milliseconds.
 const heartbeatInterval = 1_000;
 const minHeartbeatTimeout = 3_000;
-// A longer time without a heartbeat means that the tab was hidden or the computer was suspended.
-const maxHeartbeatGap = 5_000;
 
 /** The node's latest response to a heartbeat. It is set before any view is loaded. @type {Me | undefined} */
 export let me;
@@ -62,12 +60,10 @@ async function sendHeartbeat(signal) {
  * @param {(error: Error) => void} onError Called for each heartbeat that fails.
  */
 export async function monitorNode(signal, onChange, onError) {
-	let endedAt = Date.now();
 	let pause = sleep(outage ? 0 : heartbeatInterval, signal);
 	while (!signal.aborted) {
 		await pause;
 		await untilVisible(signal);
-		if (Date.now() - endedAt > maxHeartbeatGap) onChange();
 		pause = sleep(heartbeatInterval, signal);
 		try {
 			const previous = me;
@@ -80,7 +76,6 @@ export async function monitorNode(signal, onChange, onError) {
 			onError(outage);
 			onChange(); // hung requests would keep the next heartbeat from getting a connection
 		}
-		endedAt = Date.now();
 	}
 }
 

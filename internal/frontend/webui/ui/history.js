@@ -100,9 +100,9 @@ export function historyView(params) {
 			...renderOtherRecords(records, true, findBlockers),
 		];
 	};
-	/** @param {AbortSignal} viewSignal */
-	const loadHolds = async (viewSignal) => {
-		const results = loadResults(viewSignal);
+	/** @param {AbortSignal} connectionSignal */
+	const loadHolds = async (connectionSignal) => {
+		const results = loadResults(connectionSignal);
 		const records = await results.catch(() => undefined); // the section shows the error
 		return loadSection('holds', ['Holds ', records && renderCount(records)], results, renderResults);
 	};
@@ -110,14 +110,14 @@ export function historyView(params) {
 		title: 'History',
 		prefix: lock || prefix,
 		updatesInPlace: true,
-		load: async (_, viewSignal) => [
+		load: async (_, connectionSignal) => [
 			h('h1', { tabindex: -1 }, 'History'),
 			renderNameFilter(),
 			filterBar('Show', showFilters, latest, (value) => urlWith({ latest: value })),
 			filterBar('Outcome', outcomeFilters, outcome, (value) => urlWith({ outcome: value })),
 			filterBar('Ended', endFilters, ended, (value) => urlWith({ ended: value })),
 			renderPeriodPicker(period, urlWith),
-			!checkPeriod(period) && (await loadHolds(viewSignal)), // the period picker shows the error
+			!checkPeriod(period) && (await loadHolds(connectionSignal)), // the period picker shows the error
 		],
 	};
 }

@@ -26,23 +26,27 @@ const maxWait = 200;
 
 /**
  * Returns a function that yields the latest result of a history query, or undefined if there is
- * none yet. It repeats the query in the background.
+ * none yet. It repeats the query in the background, and at once when the connection has changed.
  * @template {Records} T
  * @param {(signal: AbortSignal) => Promise<T>} load
  * @param {(records: T) => number} [minReuse] In milliseconds.
- * @returns {(viewSignal: AbortSignal) => Promise<T | undefined>}
+ * @returns {(connectionSignal: AbortSignal) => Promise<T | undefined>}
  */
 export function recordsLoader(load, minReuse = () => 0) {
 	/** @type {Promise<T> | undefined} */
 	let latest;
 	let expiry = 0;
 	let previousTook = 0; // of a complete result
+	/** @type {AbortSignal | undefined} */
+	let usedSignal;
 	/** @param {AbortSignal} signal */
 	const update = async (signal) => {
+		usedSignal = signal;
 		expiry = Infinity;
 		const start = performance.now();
 		const result = load(signal);
 		const [outcome] = await Promise.allSettled([result]);
+		if (signal.aborted) return;
 		const took = performance.now() - start;
 		const isComplete = outcome.status === 'fulfilled' && outcome.value.silent.length === 0;
 		// A single slow query may only have waited for a node that was paused.
@@ -52,11 +56,12 @@ export function recordsLoader(load, minReuse = () => 0) {
 		if (isComplete) reuse = Math.max(Math.min(reuseFactor * cost, maxReuse), minReuse(outcome.value));
 		else if (outcome.status === 'rejected' && !(outcome.reason instanceof ApiError)) reuse = 0;
 		latest = result;
-		expiry = performance.now() + reuse;
-		if (took > maxWait && !signal.aborted) requestReload();
+		expiry = Date.now() + reuse;
+		if (took > maxWait) requestReload();
 	};
-	return async (viewSignal) => {
-		if (performance.now() >= expiry) await Promise.race([update(viewSignal), sleep(maxWait, viewSignal)]);
+	return async (connectionSignal) => {
+		const isDue = connectionSignal !== usedSignal || Date.now() >= expiry;
+		if (isDue) await Promise.race([update(connectionSignal), sleep(maxWait, connectionSignal)]);
 		return latest;
 	};
 }

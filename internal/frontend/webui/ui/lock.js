@@ -61,11 +61,11 @@ export function lockView(name, params) {
 		watch: { name },
 		maxInterval: 2_000,
 		updatesInPlace: true,
-		async load(signal, viewSignal) {
+		async load(signal, connectionSignal) {
 			/** @type {Lock} */
 			const lock = await readState(...lockRequest(name, 'get'), signal);
 			const periodError = checkPeriod(period); // shown by the period picker
-			const records = periodError ? Promise.resolve(undefined) : loadHistory(viewSignal);
+			const records = periodError ? Promise.resolve(undefined) : loadHistory(connectionSignal);
 			const loadedRecords = records.catch(() => undefined); // the history section shows the error
 			const jobTable = loadJobs({ name }, signal);
 			const isOverdue = jobTable.then(

@@ -93,7 +93,7 @@ export function lockListView(params) {
 		watch: { prefix },
 		minInterval: 2000, // a list that changes constantly is hard to read
 		async load(signal) {
-			// The list needs fewer permissions than these checks, so it ignores their errors.
+			// The list is useful even if these checks fail.
 			const checks = Promise.all([
 				findProblems(loadTop(signal), signal, prefix).catch(() => undefined),
 				loadFailingJobs(signal).catch(() => undefined),
@@ -122,6 +122,7 @@ export function lockListView(params) {
 				!search && breadcrumbs(prefix),
 				renderFilters(),
 				...paginateAfter(content, after, page.next, (cursor) => listURL({ ...baseParams, after: cursor })),
+				!(holders && jobs) && note('The check for problems has failed, so some may not be marked.'),
 				holders?.isPartial &&
 					Boolean(page.groups?.length) &&
 					note('There are too many locks to check all of them, so a folder may hide further problems.'),

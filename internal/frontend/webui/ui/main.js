@@ -64,7 +64,7 @@ function renderRoute() {
 	/** @param {Error} error */
 	const onError = (error) =>
 		error instanceof ApiError && error.status === 401 ? requestSignIn(error.message) : page.onError(error);
-	refreshLoop(() => createView(path, params), routeController.signal, { ...page, onError });
+	refreshLoop(createView(path, params), routeController.signal, { ...page, onError });
 }
 
 /** @param {string} path */

@@ -47,11 +47,11 @@ export function overviewView() {
 	const loadLostHolds = recordsLoader((signal) => loadRecords('', lostHoldsPeriod, lostHoldsQuery, signal));
 	const loadWaits = recordsLoader((signal) => loadRecords('', waitsPeriod, {}, signal));
 	const loadFailingJobs = failingJobsLoader();
-	/** @type {(cluster: import('../types').Cluster, viewSignal: AbortSignal) => Promise<Element> | Element} */
-	const loadWaitsSection = ({ status }, viewSignal) => {
+	/** @type {(cluster: import('../types').Cluster, connectionSignal: AbortSignal) => Promise<Element> | Element} */
+	const loadWaitsSection = ({ status }, connectionSignal) => {
 		const title = heading('Longest completed waits', 'per lock, in the last 24 hours');
 		if (status.locks <= maxLocksForWaits) {
-			return loadSection('longest-waits', title, loadWaits(viewSignal), renderLongestWaits);
+			return loadSection('longest-waits', title, loadWaits(connectionSignal), renderLongestWaits);
 		}
 		const reason = `Not computed for more than ${formatNumber(maxLocksForWaits)} locks. `;
 		const link = h('a', { href: historyURL({}) }, 'Find waits in the history');
@@ -60,7 +60,7 @@ export function overviewView() {
 	return {
 		title: 'Overview',
 		prefix: '',
-		async load(signal, viewSignal) {
+		async load(signal, connectionSignal) {
 			/** @type {Promise<import('../types').Cluster>} */
 			const cluster = fetchJSON('cluster', {}, { signal });
 			const top = loadTop(signal);
@@ -80,8 +80,8 @@ export function overviewView() {
 				loadSection('attention', 'Holders that need attention', problems, renderProblems),
 				loadSection('jobs', 'Jobs that need attention', jobs, renderFailingJobs),
 				Promise.all([troubledPools, poolSection]).then(([list, element]) => list?.length !== 0 && element),
-				cluster.then((result) => loadWaitsSection(result, viewSignal)),
-				loadSection('lost', lostTitle, loadLostHolds(viewSignal), renderLostHolds),
+				cluster.then((result) => loadWaitsSection(result, connectionSignal)),
+				loadSection('lost', lostTitle, loadLostHolds(connectionSignal), renderLostHolds),
 				loadCharts('', signal),
 				loadSection('contended', 'Most contended locks', top, renderContention),
 				cluster.then(renderNodes),

@@ -18,8 +18,9 @@ import { sleep, untilVisible } from './sleep.js';
  * @property {number} [maxInterval] Time after which the view is reloaded without an event.
  * @property {boolean} [updatesInPlace] Keeps the focus and scroll position if only the URL's query
  *   changes.
- * @property {(signal: AbortSignal, viewSignal: AbortSignal) => Promise<Child[]>} load
- *   The first signal is aborted before the next reload, and the second when the view is discarded.
+ * @property {(signal: AbortSignal, connectionSignal: AbortSignal) => Promise<Child[]>} load
+ *   The first signal is aborted before the next reload, and the second when the connection changes
+ *   or the user leaves the view.
  *
  * @typedef {object} Listener
  * @property {(view: View, children: Child[], unreachable: string[]) => void} onLoad The last
@@ -34,6 +35,8 @@ const defaultMaxInterval = 3_000;
 // A load is late after this time. During a view's first load, the page shows other or older data.
 const firstLoadDelay = 500;
 const minReloadDelay = 3_000;
+// A longer pause between loads means that the tab was hidden or the computer was suspended.
+const maxPause = 5_000;
 // If a watch has not started after this time, the view is loaded anyway.
 const watchStartTimeout = 300;
 
@@ -43,23 +46,25 @@ let reloadRequest = Promise.withResolvers();
 export const requestReload = () => reloadRequest.resolve(undefined);
 
 /**
- * Loads a view repeatedly. When the connection changes, it starts again with a new view, so that no
- * cached result or pending request outlives an outage.
- * @param {() => View} createView
+ * Loads a view repeatedly. When the connection changes, it aborts all requests and loads the view at
+ * once.
+ * @param {View} view
  * @param {AbortSignal} signal Stops the loop.
  * @param {Listener} listener
  */
-export async function refreshLoop(createView, signal, listener) {
+export async function refreshLoop(view, signal, listener) {
 	let connection = new AbortController();
 	monitorNode(signal, () => connection.abort(), listener.onError);
 	while (!signal.aborted) {
 		connection = new AbortController();
-		const viewSignal = AbortSignal.any([signal, connection.signal]);
-		const view = createView();
+		const connectionSignal = AbortSignal.any([signal, connection.signal]);
 		let delay = firstLoadDelay;
-		while (!viewSignal.aborted) {
-			await untilVisible(viewSignal);
-			const took = await refreshOnce(view, viewSignal, delay, listener);
+		let startedAt = Date.now();
+		while (!connectionSignal.aborted) {
+			await untilVisible(connectionSignal);
+			if (Date.now() - startedAt > delay + maxPause) delay = firstLoadDelay;
+			startedAt = Date.now();
+			const took = await refreshOnce(view, connectionSignal, delay, listener);
 			delay = Math.max(minReloadDelay, 2 * took); // a link that is always slow is not an outage
 		}
 	}
@@ -68,20 +73,21 @@ export async function refreshLoop(createView, signal, listener) {
 /**
  * Loads a view, and waits until the next load is due. Returns the duration of the load.
  * @param {View} view
- * @param {AbortSignal} viewSignal
+ * @param {AbortSignal} connectionSignal
  * @param {number} delay Time after which the load is late.
  * @param {Listener} listener
  */
-async function refreshOnce(view, viewSignal, delay, { onLoad, onDelay, onError }) {
+async function refreshOnce(view, connectionSignal, delay, { onLoad, onDelay, onError }) {
 	const iteration = new AbortController();
-	const signal = AbortSignal.any([viewSignal, iteration.signal]);
-	const delayTimer = setTimeout(() => onDelay(view), delay);
+	const signal = AbortSignal.any([connectionSignal, iteration.signal]);
+	const delayTimer = setTimeout(() => (outage ? onError(outage) : onDelay(view)), delay);
 	const start = performance.now();
 	reloadRequest = Promise.withResolvers();
 	try {
 		await identify(signal);
 		if (view.watch) await startWatch(view.watch, signal);
-		const [children, unreachable] = await Promise.all([view.load(signal, viewSignal), findUnreachable(signal)]);
+		const loading = view.load(signal, connectionSignal);
+		const [children, unreachable] = await Promise.all([loading, findUnreachable(signal)]);
 		if (outage) throw outage; // a view can consist entirely of cached or pending results
 		if (!signal.aborted) onLoad(view, children, unreachable);
 	} catch (e) {
@@ -89,7 +95,7 @@ async function refreshOnce(view, viewSignal, delay, { onLoad, onDelay, onError }
 	}
 	clearTimeout(delayTimer);
 	const took = performance.now() - start;
-	const minPause = sleep(view.minInterval ?? defaultMinInterval, viewSignal);
+	const minPause = sleep(view.minInterval ?? defaultMinInterval, connectionSignal);
 	await Promise.race([reloadRequest.promise, sleep(view.maxInterval ?? defaultMaxInterval, signal)]);
 	iteration.abort();
 	await minPause;

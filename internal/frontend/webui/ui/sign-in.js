@@ -16,18 +16,22 @@ const maxCredentialLength = 4096; // proxies reject longer headers
  */
 export function showSignIn(onDone, denial) {
 	const input = h('input', { id: 'credential', type: 'password', autocomplete: 'current-password', required: true });
+	if (denial && hasCredential()) setIdentity(); // the credential was revoked
 	const isExpected = !denial || (isSignedOut() && !hasCredential());
 	const reason = isExpected ? 'A credential determines which locks you may see and break.' : denial;
 	const message = h('p', { role: 'alert', class: denial && hasCredential() && 'error' }, userText(reason));
 	/** @param {SubmitEvent} e */
 	const onsubmit = async (e) => {
 		e.preventDefault();
+		message.textContent = 'Signing in…';
+		message.className = '';
+		for (const button of form.querySelectorAll('button')) button.disabled = true;
 		const error = await signIn(input.value.trim());
 		if (!error) return onDone();
+		for (const button of form.querySelectorAll('button')) button.disabled = false;
 		message.replaceChildren(userText(error));
 		message.className = 'error';
-		input.value = '';
-		input.focus();
+		input.select();
 	};
 	const form = h(
 		'form',
