@@ -73,6 +73,7 @@ func loadStoredState(t *testing.T, path string) (state storedState) {
 	if err := json.Unmarshal(mustReadFile(t, path+".json"), &state); err != nil {
 		t.Fatal(err)
 	}
+	state.markStandbys()
 	return state
 }
 

@@ -2,6 +2,7 @@ package lockd_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,6 +32,16 @@ func (w *dirWriter) fillJobs(prefix string) {
 	_, err := c.UpdateKeys(ctx, client.KeyUpdate{Name: key, Action: client.KeyPut, TTL: client.NoExpiry})
 	w.must(err)
 	w.track(key)
+}
+
+// markStandbys marks the waiters that fillRetries leaves, which 0.5.0 stores as standbys but does
+// not report as such.
+func (s *storedState) markStandbys() {
+	for _, l := range s.Locks {
+		if strings.HasSuffix(l.Name, "retry/held") {
+			l.Waiters[0].Standby = true
+		}
+	}
 }
 
 // fillRetries creates holds and standbys with RetryFailed, under a name prefix.

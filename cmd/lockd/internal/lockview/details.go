@@ -103,6 +103,9 @@ func FormatWaiterDetails(w client.Waiter, position, width int) string {
 	if w.Origin.Candidate {
 		b.Add("election", "standby")
 	}
+	if w.Standby {
+		b.Add("job", "standby")
+	}
 	b.addClient(w.Person, w.Origin, w.Session)
 	if w.Mode == client.ModeSlot && w.Count > 0 {
 		b.Add("requests", output.Plural(w.Count, "slot", "slots"))
