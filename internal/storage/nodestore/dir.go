@@ -54,31 +54,19 @@ var _ Store = (*Dir)(nil)
 
 // OpenDir opens and locks the data directory at path, creating it if necessary. It rejects a
 // nonempty directory that does not belong to a node.
-func OpenDir(path string) (*Dir, error) {
-	d, err := LockDir(path)
-	if err != nil {
-		return nil, err
-	}
-	if err := d.restrict(); err != nil {
-		return nil, errors.Join(fmt.Errorf("open data directory %s: %w", path, err), d.Close())
-	}
-	return d, nil
-}
+func OpenDir(path string) (*Dir, error) { return lockDir(path, (*Dir).checkContents, (*Dir).restrict) }
 
 // LockDir is like [OpenDir], but does not modify an existing directory.
-func LockDir(path string) (*Dir, error) {
-	d, err := lockDir(path)
-	if err != nil {
-		return nil, fmt.Errorf("open data directory %s: %w", path, err)
-	}
-	if err := d.checkContents(); err != nil {
-		return nil, errors.Join(fmt.Errorf("open data directory %s: %w", path, err), d.Close())
-	}
-	return d, nil
-}
+func LockDir(path string) (*Dir, error) { return lockDir(path, (*Dir).checkContents) }
 
-// lockDir is like [LockDir], but accepts any contents.
-func lockDir(path string) (*Dir, error) {
+// lockDir locks the directory at path, and then runs the steps on it. If one fails, it unlocks the
+// directory again.
+func lockDir(path string, steps ...func(*Dir) error) (_ *Dir, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("open data directory %s: %w", path, err)
+		}
+	}()
 	if err := os.MkdirAll(filepath.Dir(filepath.Clean(path)), 0o700); err != nil {
 		return nil, err
 	}
@@ -92,7 +80,13 @@ func lockDir(path string) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Dir{Path: filepath.Clean(path), dir: dir}, nil
+	d := &Dir{Path: filepath.Clean(path), dir: dir}
+	for _, step := range steps {
+		if err := step(d); err != nil {
+			return nil, errors.Join(err, d.Close())
+		}
+	}
+	return d, nil
 }
 
 // checkContents checks that the directory belongs to a node or is unused.

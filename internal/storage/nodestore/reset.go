@@ -13,24 +13,25 @@ import (
 	"github.com/lockd/lockd/internal/platform/owner"
 )
 
-// Reset calls [Dir.Reset] on the data directory at path, which it creates if necessary. It rejects a
-// directory with files that are not a node's. Unlike [OpenDir], it accepts the remains of a node
-// that has lost its identity file.
+// Reset archives the node in the data directory at path, which it creates if necessary; see
+// [Dir.Archive]. It rejects a directory with files that are not a node's. Unlike [OpenDir], it
+// accepts the remains of a node that has lost its identity file.
 func Reset(path string) (archive string, moved []string, err error) {
-	d, err := lockDir(path)
-	if err != nil {
-		return "", nil, fmt.Errorf("open data directory %s: %w", path, err)
-	}
-	defer func() { err = errors.Join(err, d.Close()) }()
-	names, err := d.filesToArchive()
+	d, err := lockDir(path, (*Dir).checkOnlyNodeFiles)
 	if err != nil {
 		return "", nil, err
 	}
+	archive, moved, err = d.Archive("reset")
+	return archive, moved, errors.Join(err, d.Close())
+}
+
+func (d *Dir) checkOnlyNodeFiles() error {
+	names, err := d.filesToArchive()
 	if foreign := slices.DeleteFunc(names, isNodeFile); len(foreign) > 0 {
-		return "", nil, fmt.Errorf("%s contains files that do not belong to a node: %s; "+
-			"check the path, or move these files out", path, listNames(foreign))
+		return fmt.Errorf("directory contains files that do not belong to a node: %s; "+
+			"check the path, or move these files out", listNames(foreign))
 	}
-	return d.Reset("reset")
+	return err
 }
 
 // HasNodeFiles reports whether the directory at path contains a node or its remains.
@@ -39,12 +40,12 @@ func HasNodeFiles(path string) bool {
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return isNodeFile(e.Name()) })
 }
 
-// Reset moves the node's files into a new subdirectory, whose name includes purpose. It returns that
-// archive and the names of the moved files. The lock history and earlier archives stay.
+// Archive moves the node's files into a new subdirectory, whose name includes purpose. It returns
+// that archive and the names of the moved files. The lock history and earlier archives stay.
 //
 // The archive is created even if it stays empty, because it keeps the next node in the directory
 // from creating a cluster; see [Dir.WasMemberOf].
-func (d *Dir) Reset(purpose string) (archive string, moved []string, err error) {
+func (d *Dir) Archive(purpose string) (archive string, moved []string, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("reset data directory %s: %w", d.Path, err)
@@ -79,7 +80,7 @@ func moveAll(from, to string, names []string) error {
 	return nil
 }
 
-// filesToArchive returns the files that Reset moves, in order. The identity comes last, so that a
+// filesToArchive returns the files that Archive moves, in order. The identity comes last, so that a
 // directory whose reset was interrupted is still recognized as a node's.
 func (d *Dir) filesToArchive() ([]string, error) {
 	names, err := d.dir.List()

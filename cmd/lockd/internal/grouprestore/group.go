@@ -144,7 +144,7 @@ func (g *Group) follow(ctx context.Context) (err error) {
 			return false, err
 		}
 		if strings.HasPrefix(request, requestEmpty) {
-			archive, _, err := dir.Reset("restore")
+			archive, _, err := dir.Archive("restore")
 			if err != nil {
 				return false, err
 			}
