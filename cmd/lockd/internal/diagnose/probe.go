@@ -162,7 +162,7 @@ func classifyTLSError(err error) *Problem {
 	_, isUnknownCA := errors.AsType[x509.UnknownAuthorityError](err)
 	_, isWrongName := errors.AsType[x509.HostnameError](err)
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
-	_, isAlert := errors.AsType[tls.AlertError](err)
+	_, alert, isAlert := strings.Cut(fmt.Sprint(err), "remote error: tls: ") // its type is not exported
 	switch {
 	case isPlaintext:
 		return TLSUnsupported
@@ -172,13 +172,12 @@ func classifyTLSError(err error) *Problem {
 		return WrongCertName
 	case isInvalid && invalid.Reason == x509.Expired:
 		return CertExpired
-	case strings.Contains(fmt.Sprint(err), "remote error: tls: expired certificate"):
+	case alert == "expired certificate":
 		return ClientCertExpired
-	case strings.Contains(fmt.Sprint(err), "remote error: tls: internal error"): // as from a proxy in an outage
-		return Unresponsive
-	case isAlert || strings.Contains(fmt.Sprint(err), "remote error: tls: "):
+	case strings.Contains(alert, "certificate"), alert == "handshake failure": // TLS 1.2 has no specific alert
 		return ClientCertRequired
-	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
+	case isAlert, // as from a proxy in an outage
+		errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		return Unresponsive
 	}
 	return NotClientPort

@@ -39,7 +39,10 @@ func TestIsUnreachableUsesOutermostProblem(t *testing.T) {
 func TestOnlyARejectionIsAWrongSetting(t *testing.T) {
 	for alert, want := range map[tls.AlertError]bool{
 		116: true,  // certificate required
+		48:  true,  // unknown certificate authority
+		40:  true,  // handshake failure
 		45:  false, // expired certificate
+		112: false, // unrecognized name
 		80:  false, // internal error
 	} {
 		err := classifyTLSError(&net.OpError{Op: "remote error", Err: alert}).Wrap("n1", nil)
