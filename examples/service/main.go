@@ -19,7 +19,7 @@ import (
 )
 
 func main() {
-	if len(os.Args) < 2 {
+	if len(os.Args) < 2 || len(os.Args) > 3 {
 		log.Fatal("usage: service PORT [LEDGER_URL]")
 	}
 	locks, err := client.NewFromEnv()

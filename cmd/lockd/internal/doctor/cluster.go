@@ -124,7 +124,7 @@ func (r *Report) CheckNonMember(name, role, gossipStatus string) {
 		r.AddWarning("members", name, "if the node did not just start, check its log and the leader's log",
 			"waiting to join")
 	case role == "none" && gossipStatus == "alive":
-		r.AddWarning("members", name, "stop the removed node; it can rejoin as a new node with an empty data directory",
+		r.AddWarning("members", name, `stop the removed node; after "lockd cluster reset-node", it can join again`,
 			"running, but not a member")
 	}
 }
@@ -149,7 +149,7 @@ func JoinAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 	case s.WaitsCode == lockd.CodeTLSMismatch:
 		return mismatchAdvice
 	case s.RestoreBlocked:
-		return "keep one restored node, and start all other nodes with empty data directories"
+		return `keep one restored node; stop the others, run "lockd cluster reset-node" for each, and start them`
 	case slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.Status == "alive" && g.Cluster != "" }):
 		return "a cluster is running, and its leader admits this node automatically: check that it has a leader, " +
 			"and that the nodes can reach each other's Raft ports"
@@ -201,7 +201,7 @@ func InOtherCluster(s lockd.NodeStatus, g lockd.GossipMember) bool {
 }
 
 const otherClusterAdvice = "two clusters can grant the same lock: find out which one is wrong, stop its nodes, " +
-	"and start them with empty data directories and --join with a member of the other"
+	`run "lockd cluster reset-node" for each, and start them with --join and a member of the other`
 
 // CheckOtherClusters reports any evidence of a second cluster that a node has found.
 func (r *Report) CheckOtherClusters(s lockd.NodeStatus, gossip []lockd.GossipMember) {

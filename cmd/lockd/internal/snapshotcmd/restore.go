@@ -28,8 +28,8 @@ func restoreCommand(p *command.Program) *cli.Command {
 		UsageText: "lockd snapshot restore FILE [flags]",
 		Description: `Creates the data directory for the first node of a new cluster. Stop all nodes
 of the old cluster, and run this command on the host of any one node. Then start
-that node with its usual configuration, and start the other nodes with empty
-data directories.
+that node with its usual configuration. Run 'lockd cluster reset-node' for each
+of the other nodes, and start them.
 
 FILE is a snapshot file, which may be compressed with gzip, or the data
 directory of a stopped node. Use - as FILE to read standard input.
@@ -39,10 +39,10 @@ cluster together with the other listed nodes. If you restore that node, the
 cluster therefore starts only when all of them run with empty data directories.
 If one of them is unavailable, restore another node, which starts alone.
 
-A restore ends all sessions and keeps the leases and keys in the snapshot. Every
-new fencing token is higher than all tokens of the old cluster. If that cluster
-warned that its tokens were ahead of the clock, pass the --token-floor from the
-warning.
+A restore ends all sessions and keeps the leases and keys in the snapshot. If
+the clocks are correct, every new fencing token is higher than all tokens of the
+old cluster. If that cluster warned that its tokens were ahead of the clock,
+pass the --token-floor from the warning.
 
 ` + datadir.EmbargoHelp + `
 
