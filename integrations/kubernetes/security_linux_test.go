@@ -121,8 +121,7 @@ func secureOpenRelease(t *testing.T, c *cluster) {
 
 // addLatestRelease builds the image of the latest release, and returns the path of its chart.
 func (c *cluster) addLatestRelease() (chart string, latest releases.Release) {
-	all := releases.All(c.t)
-	latest = all[len(all)-1]
+	latest = releases.Latest(c.t)
 	source := checkOutRelease(c.t, latest)
 	c.images["lockd:"+latest.Version] = buildImage(c.t, source, "./cmd/lockd")
 	return source + "/packaging/helm/lockd", latest

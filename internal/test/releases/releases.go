@@ -4,8 +4,11 @@ import (
 	_ "embed" // for go:embed
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/internal/buildinfo"
 )
 
 //go:embed releases.txt
@@ -39,11 +42,11 @@ func All(t testing.TB) []Release {
 	return all
 }
 
-// Latest returns the newest release, which is the only one whose programs and nodes must keep
-// working with the current build.
+// Latest returns the newest release before the version of this source. It is the only one whose
+// programs and nodes must keep working with the current build.
 func Latest(t testing.TB) Release {
 	t.Helper()
-	all := All(t)
+	all := slices.DeleteFunc(All(t), func(r Release) bool { return r.Version == buildinfo.Number })
 	return all[len(all)-1]
 }
 

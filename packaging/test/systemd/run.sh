@@ -31,7 +31,8 @@ CHECKOUT=$(git -C "$here" rev-parse --show-toplevel)
 CACHE=$(realpath -m "${CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/lockd-systemd}")
 programs=systemd-sysv,dbus,procps,sudo,openssh-server,iproute2,logrotate,cron,curl,jq
 IMAGE=$CACHE/bookworm-$(cksum <<<"$programs" | cut -d ' ' -f 1)
-read -r RELEASE RELEASE_COMMIT _ < <(tail -n 1 "$CHECKOUT/internal/test/releases/releases.txt")
+number=$(sed -n 's/^const Number = "\(.*\)"$/\1/p' "$CHECKOUT/internal/buildinfo/buildinfo.go")
+read -r RELEASE RELEASE_COMMIT _ < <(grep -v "^$number " "$CHECKOUT/internal/test/releases/releases.txt" | tail -n 1)
 export CHECKOUT CACHE IMAGE RELEASE RELEASE_COMMIT PACKAGE SEED=${SEED:-$RANDOM}
 
 tmp=$(mktemp -d -t lockd-systemd.XXXXXX)
