@@ -2,6 +2,7 @@ package lockcmd
 
 import (
 	"fmt"
+	"net/http"
 	"strconv"
 	"strings"
 	"syscall"
@@ -271,4 +272,10 @@ func TestAwaitedBackgroundRequestIsPartOfDeadlock(t *testing.T) {
 	if stderr := a.ErrBuf.String() + b.ErrBuf.String(); !strings.Contains(stderr, "deadlock") {
 		t.Errorf("got stderr %q, want a deadlock error", stderr)
 	}
+}
+
+func TestLeaderCheckFailsDuringBackgroundWork(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	wantStatusAfterExit(t, "--once", http.StatusServiceUnavailable)
 }

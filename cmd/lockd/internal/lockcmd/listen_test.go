@@ -168,16 +168,18 @@ func TestLeaderCheckFailsWhileCommandStops(t *testing.T) {
 	}
 }
 
-// TestLeaderCheckAfterCommandExits checks that a remaining process counts as the command only with
-// --until-last.
-func TestLeaderCheckAfterCommandExits(t *testing.T) {
+// wantStatusAfterExit checks /leader while only a background process of the command is left.
+func wantStatusAfterExit(t *testing.T, flag string, want int) {
+	t.Helper()
+	p := startListening(t, clitest.StartServer(t), "sleep 1000 &", flag)
+	p.WaitForLog("the command exited; holding the lock")
+	wantStatus(t, p.leader, want)
+}
+
+func TestLeaderCheckSucceedsUntilLastProcess(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	for flag, want := range map[string]int{"--until-last": http.StatusOK, "--once": http.StatusServiceUnavailable} {
-		p := startListening(t, clitest.StartServer(t), "sleep 1000 &", flag)
-		p.WaitForLog("the command exited; holding the lock")
-		wantStatus(t, p.leader, want)
-	}
+	wantStatusAfterExit(t, "--until-last", http.StatusOK)
 }
 
 func TestCandidateWithoutClusterIsNotReady(t *testing.T) {
