@@ -25,6 +25,9 @@ const MAX_FRAMES_PER_WRITE = 32;
 /** All sockets read into this buffer, which bypasses their streams. Each read is copied at once. */
 const READ_BUFFER = Buffer.alloc(64 * 1024);
 
+/** The error codes of an untrusted certificate chain, for which Deno sets no `authorizationError`. */
+const UNTRUSTED_CHAIN = /^(UNABLE_TO_|CERT_|SELF_SIGNED_|DEPTH_ZERO_)/;
+
 const CA_REMEDY = "check that LOCKD_CACERT or caFile is the cluster's CA certificate";
 const NAME_REMEDY = "use an address in the certificate, or set LOCKD_SERVER_NAME or tls.servername";
 
@@ -95,7 +98,7 @@ export class Connection {
       if (cause instanceof LockdError) throw cause;
       const untrusted = this.#socket instanceof tls.TLSSocket && this.#socket.authorizationError;
       const { code = "", reason = messageOf(cause).trim() } = cause as { code?: string; reason?: string };
-      if (untrusted) {
+      if (untrusted || UNTRUSTED_CHAIN.test(code)) {
         const remedy = code === "ERR_TLS_CERT_ALTNAME_INVALID" ? NAME_REMEDY : CA_REMEDY;
         throw new LockdError("tls", `verify the node's certificate: ${messageOf(cause)} (${remedy})`, { cause });
       }
