@@ -1,8 +1,8 @@
 // Finds the blocks that wait for the current call.
 //
 // AsyncLocalStorage also covers tasks that a block starts but does not await. So each block runs in
-// a function whose name contains its ID, and a lookup reads V8's asynchronous stack trace. Bun has
-// no such trace, and uses AsyncLocalStorage.
+// a function whose name contains its ID, and a lookup reads V8's asynchronous stack trace. Bun's
+// trace lacks such names and ends at `then`, so Bun uses AsyncLocalStorage.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { afterMicrotasks } from "./real-time.js";

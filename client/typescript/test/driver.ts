@@ -289,7 +289,8 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
       locks.set(r.id, lock);
       const finished = runUntilFinished(r.id, { event: "entered", token: lock.token });
       if (r.detached) void client.withLock(r.name, ({ token }) => write({ id: r.id, event: "detached", token }));
-      await (r.nested ? client.withLock(r.name, () => {}, options(r, signal)) : finished);
+      const parent = process.versions.bun ? lock : undefined; // Bun requires it; see LockOptions.parent
+      await (r.nested ? client.withLock(r.name, () => {}, { ...options(r, signal), parent }) : finished);
     };
     return client.withLock(r.name, work, { ...options(r, signal), backgroundRelease: r.background });
   },
