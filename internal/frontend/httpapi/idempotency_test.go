@@ -308,23 +308,28 @@ func TestWaitEndsWhenDuplicateHasLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBubbleCluster(t)
 		defer b.close(t)
-		held, err := b.client.Lock(t.Context(), "a")
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.AfterFunc(1500*time.Millisecond, func() { _ = held.Unlock(t.Context()) })
-		var leases [2]lease
-		var wg sync.WaitGroup
-		for i := range leases {
-			wg.Go(func() { leases[i] = b.mustAcquire(t, "n1", `"wait":"30s",`) })
-		}
-		wg.Wait()
-		b.mustRelease(t, leases[0])
-		if e, err := b.client.Explain(t.Context(), "a"); err != nil || e.Obstacle != client.ObstacleNone {
-			t.Errorf("after the release: got %+v, %v; want a free lock", e, err)
-		}
-		if l := b.mustAcquire(t, "n1", ``); l.Token == 0 {
-			t.Errorf("next request: got %+v, want a lease", l)
+		// A cancellation in the background would race with the release, so one round can miss it.
+		for range 30 {
+			held, err := b.client.Lock(t.Context(), "a")
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.AfterFunc(1500*time.Millisecond, func() { _ = held.Unlock(t.Context()) })
+			var leases [2]lease
+			var wg sync.WaitGroup
+			for i := range leases {
+				wg.Go(func() { leases[i] = b.mustAcquire(t, "n1", `"wait":"30s",`) })
+			}
+			wg.Wait()
+			b.mustRelease(t, leases[0])
+			if e, err := b.client.Explain(t.Context(), "a"); err != nil || e.Obstacle != client.ObstacleNone {
+				t.Fatalf("after the release: got %+v, %v; want a free lock", e, err)
+			}
+			next := b.mustAcquire(t, "n1", ``)
+			if next.Token == 0 {
+				t.Fatalf("next request: got %+v, want a lease", next)
+			}
+			b.mustRelease(t, next)
 		}
 	})
 }
