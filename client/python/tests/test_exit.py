@@ -239,7 +239,19 @@ class ExitTest(ProgramTest):
         self.run_program(source, f"handle._grant.end(handle._grant.deadline.error); {kill}", status=-15)
 
     def test_signaled_block_keeps_its_lock_and_its_lock_delay(self) -> None:
-        self.assert_freed_at_death("""
+        self.assert_signaled_block_keeps_lock_delay()
+
+    def test_repeated_request_keeps_the_lock_delay(self) -> None:
+        # The first request would race with the repeated one at the death, and usually win.
+        self.assert_signaled_block_keeps_lock_delay("""
+            import lockd._engine
+            async def send_nothing(*args):
+                pass
+            lockd._engine.Engine._close_on_disconnect = send_nothing
+        """)
+
+    def assert_signaled_block_keeps_lock_delay(self, setup: str = "") -> None:
+        source = """
             os.posix_spawnp("true", ["true"], {})
             entered, closed = threading.Event(), threading.Event()
             repeat_request = lockd._parking.prepare_exit
@@ -258,7 +270,8 @@ class ExitTest(ProgramTest):
                     lock.wait_ended()
             threading.Thread(target=work, daemon=True).start()
             entered.wait()
-        """)
+        """
+        self.assert_freed_at_death(textwrap.dedent(setup) + textwrap.dedent(source))
         self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, wait=0)
 
     def test_lock_delay_applies(self) -> None:
