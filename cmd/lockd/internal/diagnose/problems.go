@@ -221,7 +221,7 @@ var (
 			"is still running after a restore. If both clusters have a leader, two clients can hold the same " +
 			"lock at the same time.",
 		Remedy: "correct the endpoints, " +
-			"or stop the nodes of the wrong cluster and run lockd cluster reset-node for each\n" +
+			"or stop the nodes of the wrong cluster, run lockd cluster reset-node for each and start them again\n" +
 			"to work on one of the clusters, pass only its endpoints with -e",
 	}
 	Removed = &Problem{
