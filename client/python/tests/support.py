@@ -22,7 +22,13 @@ BREAK = 0x19
 DISTANT_MONTH = (time.gmtime().tm_mon + 5) % 12 + 1  # no test meets the boundary of a yearly schedule in it
 OVERLOADED, INTERRUPTED = 107, 110
 
-faulthandler.dump_traceback_later(4 * TIMEOUT, exit=True)  # print a traceback if a test hangs
+
+def restart_watchdog() -> None:
+    """Print a traceback and exit if a test hangs."""
+    faulthandler.dump_traceback_later(4 * TIMEOUT, exit=True)
+
+
+restart_watchdog()
 
 
 def wait_until(condition: Callable[[], object]) -> None:
@@ -72,6 +78,7 @@ class ClientTest(unittest.TestCase):
     """Base class that provides each test with a unique lock name and two clients."""
 
     def setUp(self) -> None:
+        restart_watchdog()  # a whole module can take longer on a busy machine
         self.name = self.id()
         self.client, self.other = lockd.Client(ttl=600, timeout=TIMEOUT), lockd.Client(ttl=600, timeout=TIMEOUT)
         self.addCleanup(self.client.close)
