@@ -2,7 +2,7 @@ package io.github.lockd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
@@ -18,7 +18,6 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Predicate;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
@@ -37,7 +36,6 @@ class SlowClusterTest {
     private ServerSocket listener;
     /** Selects the frame types to which the proxy responds with "disk full". */
     private volatile Predicate<Byte> isRejected = type -> false;
-    private volatile Duration retryAfter = Duration.ZERO;
     private volatile Duration responseDelay = Duration.ZERO;
     /** The proxy withholds the node's messages until this future completes. */
     private volatile Future<Void> delivery = CompletableFuture.completedFuture(null);
@@ -78,15 +76,17 @@ class SlowClusterTest {
         }
     }
 
+    /** Another client with the same TTL opens its session between the two attempts. */
     @Test
-    void validityDoesNotCountFromARejectedAttempt() throws Exception {
-        AtomicBoolean isFirst = new AtomicBoolean(true);
-        isRejected = type -> type == OPEN && isFirst.getAndSet(false);
-        retryAfter = Fixtures.SHORT;
-        CompletableFuture<SessionState> firstState = new CompletableFuture<>();
-        try (LockdClient client = proxied().ttl(Fixtures.SHORT).sessionListener(firstState::complete).build()) {
-            client.getLock("a").acquire().close();
-            assertNotEquals(SessionState.LOST, firstState.get());
+    void validityDoesNotCountFromARejectedAttempt(LockdNode node) throws Exception {
+        try (LockdClient client = proxied().ttl(Fixtures.LONG).build();
+                LockdClient other = LockdClient.builder().endpoints(node.endpoint()).ttl(Fixtures.LONG).build()) {
+            CompletableFuture<Hold> between = new CompletableFuture<>();
+            isRejected = type -> type == OPEN && !between.isDone()
+                    && between.complete(other.getLock("b").acquireAsync().join());
+            try (Hold hold = client.getLock("a").acquire(); Hold earlier = between.join()) {
+                assertTrue(hold.validFor().compareTo(earlier.validFor()) > 0);
+            }
         }
     }
 
@@ -163,7 +163,7 @@ class SlowClusterTest {
         int id = request[0] == ACQUIRE ? 4 : 2;
         int idSize = request[id] >= 0 ? 1 : 1 + (1 << (request[id] & 3));
         return ByteBuffer.allocate(idSize + 14).put(HexFormat.of().parseHex("8195")).put(request, id, idSize)
-                .put(HexFormat.of().parseHex("6cc3cf")).putLong(retryAfter.toNanos()).put((byte) 0xa0).array();
+                .put(HexFormat.of().parseHex("6cc3cf")).putLong(0).put((byte) 0xa0).array();
     }
 
     private static byte[] read(Socket socket) throws IOException {
