@@ -2,8 +2,6 @@ package model_test
 
 import (
 	"cmp"
-	"flag"
-	"os"
 	"slices"
 	"testing"
 
@@ -17,9 +15,7 @@ import (
 // forever. The expected result comes from trying every order in which the locks can be released.
 // LOCKD_HISTORIES sets the number of random histories (default 2,000).
 func TestDeadlocks(t *testing.T) {
-	if err := flag.Set("rapid.checks", cmp.Or(os.Getenv("LOCKD_HISTORIES"), "2000")); err != nil {
-		t.Fatal(err)
-	}
+	configureRapid(t, "2000")
 	counts := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		w := newNestedWorkload(t)
