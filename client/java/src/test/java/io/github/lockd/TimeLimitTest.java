@@ -12,6 +12,7 @@ import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -75,19 +76,22 @@ class TimeLimitTest {
 
     @Test
     void leaderLastsWhileItProgressesAndThenCampaignsAgain(LockdClient client) throws Exception {
-        AtomicInteger terms = new AtomicInteger();
-        AtomicInteger steps = new AtomicInteger();
+        AtomicBoolean hasOutlastedLimit = new AtomicBoolean();
+        AtomicInteger laterTerms = new AtomicInteger();
+        // A pause of the JVM rightly ends a term early. If progress has no effect, all terms end early.
         client.getElection("a").atMost(LIMIT).lead(term -> {
-            if (terms.incrementAndGet() == 1) {
-                while (steps.incrementAndGet() < 30) {
-                    Thread.sleep(LIMIT.toMillis() / 20);
-                    term.progress();
-                }
-                Fixtures.sleepUntilInterrupted();
+            if (hasOutlastedLimit.get()) {
+                laterTerms.incrementAndGet();
+                return;
             }
+            for (int step = 0; step < 30; step++) {
+                Thread.sleep(LIMIT.toMillis() / 20);
+                term.progress();
+            }
+            hasOutlastedLimit.set(term.isHeld());
+            Fixtures.sleepUntilInterrupted();
         });
-        assertEquals(30, steps.get());
-        assertEquals(2, terms.get());
+        assertEquals(1, laterTerms.get());
     }
 
     @Test
