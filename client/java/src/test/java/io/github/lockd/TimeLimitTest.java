@@ -78,7 +78,7 @@ class TimeLimitTest {
     void leaderLastsWhileItProgressesAndThenCampaignsAgain(LockdClient client) throws Exception {
         AtomicBoolean hasOutlastedLimit = new AtomicBoolean();
         AtomicInteger laterTerms = new AtomicInteger();
-        // A pause of the JVM rightly ends a term early. If progress has no effect, all terms end early.
+        // A pause of the JVM rightly ends a term early. Without progress, all terms end early.
         client.getElection("a").atMost(LIMIT).lead(term -> {
             if (hasOutlastedLimit.get()) {
                 laterTerms.incrementAndGet();
